@@ -10,9 +10,10 @@
 //!   only by a quorum, and a signature does not tell the two kinds apart.
 //! - **With crash faults only**, one member: a block that it reports as decided is decided.
 //!
-//! **On type etcdraft** the configuration does not name the identity with which a consenter signs. A collector knows a
-//! signature's weight from the link that it came over. The verifier of a complete set does not. Instead of a quorum it
-//! requires `f + 1` distinct signers, all of organisations that run orderers.
+//! **On type etcdraft** the configuration does not name the identity with which a consenter signs. A process that
+//! collects signatures one by one knows each signer's weight from the connection that the signature came over. The
+//! verifier of a complete set does not. Instead of a quorum, that verifier requires `f + 1` distinct signers, all of
+//! organisations that run orderers.
 //!
 //! Requiring `f + 1` signers refuses no collected set, since every quorum has more members than that, whatever their
 //! weights. The rule is safe, because one signer is correct and signed a block that is or will be decided: members sign
@@ -51,25 +52,26 @@ use crate::ledger::Ledger;
 pub struct PushVerifier {
     group: Arc<OrderingGroup>,
     blocks: BlockVerifier,
-    /// Whether the configuration names the identity with which each consenter signs. Type etcdraft does not.
+    /// Whether the channel configuration names the identity with which each consenter signs blocks. One of consensus
+    /// type etcdraft does not.
     names_signers: bool,
     /// The MSPs of the organisations that run orderers.
     orderer_msps: BTreeSet<String>,
 }
 
-/// Why no verifier can be made for a block.
+/// Why no verifier for a block's signatures can be built from the ledger.
 #[derive(Debug, thiserror::Error)]
 pub enum VerifierError {
     /// The configuration cannot be read from the ledger.
     #[error(transparent)]
     History(#[from] HistoryError),
-    /// The config block with this number names other consenters.
+    /// The config block with this number names other consenters, so another group orders the blocks after it.
     #[error("config block {0} gives the channel to another ordering group")]
     Moved(u64),
 }
 
 impl PushVerifier {
-    /// The verifier for blocks under this configuration, which `group` orders.
+    /// Creates a verifier for the blocks that `group` orders under `config`.
     #[must_use]
     pub fn new(config: &ChannelConfig, group: Arc<OrderingGroup>) -> Self {
         let names_signers = config.consenters().iter().all(|consenter| consenter.identity.is_some());
@@ -78,7 +80,8 @@ impl PushVerifier {
         Self { group, blocks: BlockVerifier::new(config), names_signers, orderer_msps }
     }
 
-    /// The verifier for the block after block `last`, and the configuration in force there, as read from the ledger.
+    /// Creates a verifier for block `last + 1`, from the configuration that the ledger shows to be in force there.
+    /// Returns that configuration too.
     pub fn after(
         ledger: &Ledger,
         last: u64,
@@ -92,16 +95,17 @@ impl PushVerifier {
         Ok((Self::new(&config, group.clone()), config))
     }
 
-    /// Do the signatures of these members certify a block?
+    /// Whether `members` are enough by the protocol's quorum rule, and their `signers` satisfy BlockValidation.
     fn are_enough<'a>(&self, members: Voters, signers: impl IntoIterator<Item = &'a VerifiedSigner>) -> bool {
         self.group.view().is_delivery_quorum(members) && self.satisfy_policy(signers)
     }
 
-    /// Do these distinct signers certify a block, if the configuration does not map signers to members?
+    /// Whether these distinct signers certify a block on an etcdraft channel, where a signer cannot be mapped to a
+    /// member. They must satisfy BlockValidation, and include at least one correct orderer.
     fn are_enough_unmapped(&self, signers: &[VerifiedSigner]) -> bool {
         let view = self.group.view();
         let orderers = signers.iter().filter(|signer| self.orderer_msps.contains(signer.identity().msp_id()));
-        // Only the number of signers counts, so any replica ids will do.
+        // The view's quorum tests take replica ids, but only the number of signers counts here, so use the first ids.
         let counted = view.replicas().zip(orderers).map(|(replica_id, _)| replica_id).collect();
         let is_one_correct = match view.fault_model() {
             FaultModel::Byzantine => view.is_any_correct(counted),
@@ -110,8 +114,9 @@ impl PushVerifier {
         is_one_correct && self.satisfy_policy(signers)
     }
 
-    /// The signers' identities that an orderer organisation's MSP validates, one for each public key. Anybody can claim
-    /// an MSP id, and two organisations may share a certificate authority.
+    /// The identities of those signers that are valid under an orderer organisation's MSP, one for each public key.
+    /// Validity is checked because anybody can claim an MSP id. Keys are deduplicated because two organisations may
+    /// share a certificate authority.
     fn accepted_orderers<'a>(&self, signers: &'a [VerifiedSigner]) -> Vec<&'a Identity> {
         let (identities, mut keys) = (signers.iter().map(VerifiedSigner::identity), BTreeSet::new());
         identities
@@ -125,8 +130,8 @@ impl PushVerifier {
         self.blocks.policy().is_satisfied(&signers)
     }
 
-    /// Was the signature rejected only because this configuration does not know its signer? That is no fault: a correct
-    /// node signs old blocks with its present certificate.
+    /// Whether a signature was rejected only because this configuration does not know its signer. That is no
+    /// misbehaviour: a correct node signs old blocks with its present X.509 certificate.
     fn lacks_signer(&self, reject: &Reject, may_have_signed: impl Fn(u32) -> bool) -> bool {
         match reject {
             Reject::Identity(IdentityError::Chain(_) | IdentityError::UnknownMsp(_)) => !self.names_signers,
@@ -147,7 +152,7 @@ pub struct Signed {
     signature: MetadataSignature,
 }
 
-/// The content of the signatures slot of a certified block.
+/// Encodes the collected signatures of a certified block for its metadata slot 0, SIGNATURES.
 #[must_use]
 pub fn slot0(certified: &Certified<Signed>) -> Bytes {
     let signatures = certified.signatures.iter().map(|signed| signed.signature.clone()).collect();
@@ -164,7 +169,8 @@ impl SignatureVerifier for PushVerifier {
         if self.names_signers && self.member(&signer) != Some(replica) {
             return Err("it is another node's signature".to_owned());
         }
-        // Otherwise a faulty node could fill a certificate with a signature that peers do not count.
+        // Refuse a signer whose X.509 certificate peers are known to reject. A faulty node could otherwise get a
+        // signature that peers do not count into the block's signature set.
         allowlist::check_known_refusals(signer.identity().certificate()).map_err(|flaw| flaw.to_string())?;
         Ok(Signed { signer, signature })
     }
@@ -189,22 +195,22 @@ pub struct CertificateVerifier(PushVerifier);
 pub enum Verdict {
     /// The signatures certify the block.
     Certified,
-    /// Too few signatures count: the block was not certified at its source.
+    /// Too few of the signatures are valid for a certificate: the sending node had not certified the block either.
     TooFew,
     /// A signature is invalid or repeated. No correct node sends such a set.
     Wrong(String),
 }
 
 impl CertificateVerifier {
-    /// The verifier for blocks under this configuration, which `group` orders.
+    /// Creates a verifier for the blocks that `group` orders under `config`.
     #[must_use]
     pub fn new(config: &ChannelConfig, group: Arc<OrderingGroup>) -> Self {
         Self(PushVerifier::new(config, group))
     }
 
-    /// Do these signatures certify a block that no consensus has decided? Such a block needs the signatures of a
-    /// quorum, under every fault model and policy. Signers that cannot be mapped to members count with the lowest
-    /// weights.
+    /// Whether these signatures certify a block that no consensus has decided, such as a recovery block. Such a block
+    /// needs the signatures of a quorum, under every fault model and policy. Signers that cannot be mapped to members
+    /// count with the lowest weights.
     #[must_use]
     pub fn is_of_quorum(&self, header: &BlockHeader, slot0: &Metadata) -> bool {
         let Self(verifier) = self;
@@ -219,8 +225,9 @@ impl CertificateVerifier {
         view.is_quorum(members) && self.verify(header, slot0) == Verdict::Certified
     }
 
-    /// Do these signatures certify a block of which nothing else is known? Then an organisation counts for no more
-    /// signers than it runs consenters, so that it cannot pose as several.
+    /// Whether these signatures certify a block for which they are the only evidence. On an etcdraft channel with
+    /// several orderer organisations, each counts for no more signers than it runs consenters, so that it cannot pose
+    /// as a quorum by issuing identities.
     #[must_use]
     pub fn certifies_alone(&self, header: &BlockHeader, slot0: &Metadata, seats: &Seats) -> bool {
         let Self(verifier) = self;
@@ -245,13 +252,12 @@ impl CertificateVerifier {
         slot0.signatures.iter().filter_map(|it| self.0.blocks.verify_signature(&der, &slot0.value, it).ok()).collect()
     }
 
-    /// The verifier for the block after block `last`, under the configuration that the ledger shows to be in force
-    /// there.
+    /// Creates a verifier for block `last + 1`, from the configuration that the ledger shows to be in force there.
     pub fn after(ledger: &Ledger, last: u64, group: &Arc<OrderingGroup>) -> Result<Self, VerifierError> {
         PushVerifier::after(ledger, last, group).map(|(verifier, _)| Self(verifier))
     }
 
-    /// Verifies the content of the signatures slot of the block with this header.
+    /// Verifies `slot0`, the content of a block's SIGNATURES metadata slot, against the block's header.
     #[must_use]
     pub fn verify(&self, header: &BlockHeader, slot0: &Metadata) -> Verdict {
         let Self(verifier) = self;
@@ -266,8 +272,8 @@ impl CertificateVerifier {
                 Ok(signer) if !signers.contains(&signer) => signers.push(signer),
                 Ok(_) if verifier.names_signers => return Verdict::Wrong("one signer signed twice".to_owned()),
                 Ok(_) => {}
-                // A node that has no certificate for the block sends only its own signature, whose signer may be
-                // unknown here.
+                // Tolerate a lone signature of an unknown signer. A node that has not certified the block sends only
+                // its own signature, perhaps made with a newer identity than this configuration knows.
                 Err(reject) if slot0.signatures.len() == 1 && verifier.lacks_signer(&reject, is_member) => {}
                 Err(reject) => return Verdict::Wrong(reject.to_string()),
             }

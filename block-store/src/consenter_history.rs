@@ -16,11 +16,12 @@ use crate::ledger::{Ledger, LedgerError, Tip};
 /// Consecutive blocks that one group orders.
 #[derive(Clone, Debug)]
 pub struct ConsenterSpan {
-    /// Block 0, or the config block that first named this span's consenters, which is the previous group's last block.
+    /// The block after which the span begins: block 0, or the config block that first named the span's consenters. That
+    /// config block is the previous group's last block.
     pub founded_at: Tip,
     /// How often the chain had moved to other consenters before this span.
     pub moves: u64,
-    /// The latest configuration of the span.
+    /// The latest channel configuration that names this span's consenters.
     pub config: ChannelConfig,
 }
 
@@ -38,12 +39,13 @@ pub enum HistoryError {
     /// A stored block does not name its last config block.
     #[error("block {0} in the ledger does not name its configuration: {1}")]
     Metadata(u64, MetadataError),
-    /// A config block that this version does not read.
+    /// This release cannot read the configuration in the config block with this number.
     #[error("config block {0}: {1}")]
     Config(u64, ConfigError),
 }
 
-/// The spans of a ledger's chain, oldest first; at least one. Reads every config block.
+/// Splits a ledger's chain into spans, the runs of blocks that one group has ordered. Returns at least one, oldest
+/// first. Reads every config block.
 ///
 /// # Errors
 /// The ledger holds no block, or cannot be read.
@@ -80,14 +82,15 @@ pub fn consenter_spans(ledger: &Ledger) -> Result<Vec<ConsenterSpan>, HistoryErr
     Ok(consenter_spans)
 }
 
-/// The span that block `number` belongs to. Block 0, which no group orders, counts to the first.
+/// Finds the span, and so the group, that has ordered block `number`. Block 0, which no group orders, belongs to the
+/// first span.
 #[must_use]
 pub fn span_of(consenter_spans: &[ConsenterSpan], number: u64) -> Option<&ConsenterSpan> {
     consenter_spans.iter().rev().find(|span| span.founded_at.number < number).or_else(|| consenter_spans.first())
 }
 
-/// The number of the config block that introduced the shared settings of the last span. `None` if that span's
-/// configuration names no settings.
+/// The number of the config block from which on the channel has named the shared settings that it has in the last of
+/// `spans`. `None` if that span's configuration names no settings.
 #[must_use]
 pub fn settings_named_in<'a>(spans: impl DoubleEndedIterator<Item = &'a ConsenterSpan>) -> Option<u64> {
     let mut spans = spans.rev().peekable();
@@ -97,7 +100,8 @@ pub fn settings_named_in<'a>(spans: impl DoubleEndedIterator<Item = &'a Consente
 }
 
 impl ConsenterSpan {
-    /// The group that this span's consenters form. `settings` apply only if the span's configuration names none.
+    /// The ordering group of this span's consenters. `settings` apply only if the channel configuration names no shared
+    /// settings.
     pub fn group(&self, settings: &GroupSettings) -> Result<OrderingGroup, GroupError> {
         ordering_group_after(&self.config, self.moves, settings)
     }
@@ -120,8 +124,8 @@ pub fn config_of(ledger: &Ledger, number: u64) -> Result<ChannelConfig, HistoryE
 }
 
 /// The number of the config block before `config_block`, as named by block `config_block - 1`. If that block is
-/// damaged, the nearest intact earlier block is asked instead, and the config sequence numbers must show that no config
-/// block was skipped.
+/// damaged, the last-config index of the nearest intact earlier block is used instead, and the config sequence numbers
+/// must show that no config block was skipped.
 fn config_before(ledger: &Ledger, config_block: u64) -> Result<u64, HistoryError> {
     let damage = match last_config(ledger, config_block - 1) {
         Err(HistoryError::Ledger(error)) if error.is_damage() => error,

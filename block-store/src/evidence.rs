@@ -4,8 +4,8 @@
 //! magic | move count | shared settings | vote key binding | vote | vote
 //! ```
 //!
-//! Move count and settings are what a channel's configuration lacks to give the id of its group. Nothing in the file
-//! is trusted: the id is computed from the verifier's configuration, and all three signatures cover it.
+//! The id of a channel's group follows from its configuration together with the move count and the settings. Nothing in
+//! the file is trusted: the id is computed from the verifier's configuration, and all three signatures cover it.
 
 use bytes::Bytes;
 use fabric_channel::{ChannelConfig, Consenter};
@@ -17,14 +17,15 @@ use replica_host::settings::GroupSettings;
 
 use crate::group::{OrderingGroup, group_id, marks_of};
 
-/// The content of an evidence file.
+/// Proof that a consenter has signed two conflicting votes, as stored in an evidence file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Evidence {
-    /// How often the group's channels had moved to other consenters before they came to it.
+    /// How often the group's channels had changed their consenters before this group. The count is part of the group's
+    /// id.
     pub moves: u64,
     /// The settings in force in the group.
     pub settings: GroupSettings,
-    /// The two conflicting votes, and the binding of the key that signed them.
+    /// The two conflicting votes, and the signed statement that binds their vote key to the accused consenter.
     pub double_vote: DoubleVote,
 }
 
@@ -37,16 +38,16 @@ pub enum EvidenceError {
     /// The file is truncated or altered.
     #[error("the evidence is malformed: {0}")]
     Malformed(#[from] CodecError),
-    /// The configuration names other consenters, or other keys.
+    /// The given channel configuration names other consenters or keys than those of the group in the evidence.
     #[error(
         "the evidence is about group {0}, which the consenters of this configuration do not form; give a config block \
          of the time when that group ordered the channel"
     )]
     Group(GroupId),
-    /// The group has no such member.
+    /// The evidence accuses a replica that is not a member of the group.
     #[error("the evidence accuses replica {0}, which the group does not have")]
     Replica(ReplicaId),
-    /// The votes prove nothing.
+    /// The two votes are not a validly signed, conflicting pair.
     #[error(transparent)]
     Votes(#[from] DoubleVoteReject),
 }
@@ -82,11 +83,11 @@ impl Evidence {
         Ok(Self { moves, settings, double_vote })
     }
 
-    /// The consenter of this configuration whose key has signed both votes.
+    /// Verifies the evidence, and returns the consenter of `config` whose key has signed both votes.
     pub fn verify<'a>(&self, config: &'a ChannelConfig) -> Result<&'a Consenter, EvidenceError> {
         let (consenters, binding) = (config.consenters(), &self.double_vote.binding);
         let group = group_id(consenters, &marks_of(config), self.moves, &self.settings);
-        // Weights do not matter for single votes.
+        // Equal weights will do: verifying single votes involves no quorum.
         let view = View::flat(group, consenters.len()).ok().filter(|_| group == binding.group);
         let view = view.ok_or(EvidenceError::Group(binding.group))?;
         let accused = consenters.get(binding.replica.index()).ok_or(EvidenceError::Replica(binding.replica))?;

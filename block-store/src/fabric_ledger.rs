@@ -1,4 +1,4 @@
-//! Reads the block files of a Fabric orderer that a node replaces, and writes them for the way back.
+//! Reads the block files of a stock Fabric orderer for a takeover, and writes such files for a return to that orderer.
 //!
 //! Facts (Fabric v2.5 and v3.1, `common/ledger/blkstorage`): below `FileLedger.Location`, `chains/<channel>/` holds
 //! `blockfile_000000` and those after it. A file is a sequence of blocks, each the varint of its length followed by its
@@ -30,7 +30,7 @@ pub enum FabricLedgerError {
     /// A file or folder cannot be read.
     #[error("{path}: {source}", path = path.display())]
     Io { path: PathBuf, source: io::Error },
-    /// Bytes that Fabric does not write.
+    /// A block file holds bytes that Fabric's orderer would not have written.
     #[error("{path}, block at offset {offset}: {what}", path = path.display())]
     Malformed {
         path: PathBuf,
@@ -53,8 +53,8 @@ pub fn chains(location: &Path) -> Result<Vec<(ChannelId, PathBuf)>, FabricLedger
         let path = entry.map_err(failed)?.path();
         let Some(name) = path.file_name().and_then(|name| name.to_str()) else { continue };
         let Ok(channel) = ChannelId::new(name) else { continue };
-        // A folder that cannot be inspected counts as not empty, so that reading it fails instead of the chain being
-        // skipped unnoticed.
+        // A chain folder that cannot be inspected counts as not empty, so that reading it fails instead of the chain
+        // being skipped unnoticed.
         let is_empty = presence::find(&block_file(&path, 0)).is_ok_and(|file| file.is_none_or(|it| it.len() == 0));
         if !is_empty && !is_being_removed(location, &channel)? {
             chains.push((channel, path));
@@ -96,7 +96,7 @@ fn is_dir(path: &Path) -> Result<bool, FabricLedgerError> {
     presence::is_dir(path).map_err(|error| FabricLedgerError::Io { path: error.path, source: error.source })
 }
 
-/// The blocks of one chain, in order.
+/// An iterator over the blocks in a stock orderer's files of one channel, in order.
 #[derive(Debug)]
 pub struct FabricBlocks {
     dir: PathBuf,
@@ -109,7 +109,7 @@ pub struct FabricBlocks {
 struct BlockFile {
     path: PathBuf,
     reader: BufReader<File>,
-    /// Where the next block begins.
+    /// The offset in the block file at which the next block begins.
     offset: u64,
     len: u64,
     /// Whether this is the chain's last file, the only one in which a block may be cut short.
@@ -117,7 +117,7 @@ struct BlockFile {
 }
 
 impl FabricBlocks {
-    /// Opens the folder of a chain, see [`chains`].
+    /// Starts reading at block 0 in a channel's folder, as listed by [`chains`].
     #[must_use]
     pub fn open(dir: &Path) -> Self {
         Self { dir: dir.to_owned(), number: 0, file: None }
@@ -155,8 +155,8 @@ impl FabricBlocks {
             if let Some(block) = take(file)? {
                 return Ok(Some(block));
             }
-            // Do not look for a further file: a running orderer may have extended this one and begun the next since it
-            // was opened.
+            // Stop at the file that was the last when it was opened. A running Fabric orderer may since have extended
+            // it and begun another, and continuing there would skip blocks.
             if file.is_last {
                 file.offset = file.len;
                 return Ok(None);
@@ -275,8 +275,8 @@ fn read_block(mut bytes: Bytes) -> Result<Block, &'static str> {
 
 fn list(bytes: &mut Bytes) -> Option<Vec<Bytes>> {
     let count = varint(bytes)?;
-    // Bound the allocation: an empty item is one byte in the file, but 32 in memory. Only the few metadata slots are
-    // ever empty.
+    // Bound the allocation for a block's envelopes or metadata slots: an empty item is one byte in the file, but 32 in
+    // memory. Only the few metadata slots are ever empty.
     if count > (bytes.len() as u64 / 8).max(1024) {
         return None;
     }
@@ -312,13 +312,13 @@ fn block_file(dir: &Path, number: u32) -> PathBuf {
     dir.join(format!("blockfile_{number:06}"))
 }
 
-/// Where an orderer keeps its chains.
+/// The folder below `FileLedger.Location` in which Fabric's orderer keeps its chains.
 pub const CHAINS: &str = "chains";
 
-/// Where an orderer notes the channels whose removal has begun.
+/// The folder in which Fabric's orderer marks the channels whose removal has begun.
 const PENDING_REMOVALS: &str = "pendingops/remove";
 
-/// Where an orderer keeps a join block until the channel's chain has reached that block.
+/// The folder in which Fabric's orderer keeps a join block until the channel's chain has reached that block.
 const PENDING_JOINS: &str = "pendingops/join";
 
 /// The most bytes of a block's varint length prefix that Fabric reads.

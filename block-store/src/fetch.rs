@@ -1,9 +1,9 @@
 //! The messages with which a node fetches missing blocks from another node.
 //!
-//! A reader connects like a frontend, but sends `ToNode::Read` of `frontend-shim` instead of Hello. Once welcomed, it
-//! sends requests. The node answers each before it reads the next, so only one block and the socket buffers are
-//! pending. No message is signed. The reader verifies links by hashing them up to a header that it knows, and blocks
-//! against those headers.
+//! A reader connects like a frontend, but sends `ToNode::Read` of `frontend-shim` instead of Hello. Once the node has
+//! accepted it, the reader sends requests. The node answers each before it reads the next, so only one block and the
+//! socket buffers are pending. No message is signed. The reader verifies the headers by their hash chain, down from a
+//! header hash that it knows, and the blocks against those headers.
 
 use bytes::Bytes;
 use fabric_channel::bounds::{self, Excess};
@@ -39,19 +39,20 @@ pub enum Ask {
 /// An answer from the node that has the blocks to the fetching node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Told {
-    /// The node accepts the reader's requests.
+    /// The serving node accepts the connection, so the fetching node may send requests.
     Welcome,
-    /// The node refuses the reader, for this reason.
+    /// The serving node refuses the connection, for this reason.
     Refused(String),
-    /// Headers from the requested one downwards. Fewer than requested if the node has no more or limits its answers.
+    /// Block headers, from the requested number downwards. Fewer than requested if the node has no more or limits its
+    /// answers.
     Links(Vec<Link>),
     /// The next of the requested blocks.
     Block(FetchedBlock),
-    /// Ends an answer with blocks. Holds the number of the block that would have been next.
+    /// Ends the answer to a request for blocks. Holds the number of the block that would have been next.
     End(u64),
 }
 
-/// A block with the signatures that the node has for it.
+/// A block as one node sends it to another: its data, and the signatures that the sender has for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FetchedBlock {
     pub number: u64,
@@ -123,7 +124,8 @@ impl Told {
                 if reason.len() > REASON_BYTES_MAX {
                     return Err(CodecError::Count(reason.len() as u64));
                 }
-                // The reason is logged, so it must not break or forge a line.
+                // Escape the other node's reason for its refusal. It is logged, so it must not break or forge a log
+                // line.
                 Self::Refused(in_one_line(String::from_utf8_lossy(&reason)).into_owned())
             }
             kind::LINKS => Self::Links(reader.list(LINKS_MAX, LINK_BYTES, |reader| {
@@ -139,7 +141,7 @@ impl Told {
 }
 
 impl FetchedBlock {
-    /// The body comes last in the frame, so that it is copied only once.
+    /// Encodes the block as a frame. The block data comes last, so that it is copied only once.
     fn encode(&self) -> Bytes {
         let mut writer = Writer::with_capacity(64 + self.signatures.len());
         writer.u64(self.number);
@@ -168,7 +170,7 @@ mod kind {
     pub(super) const END: u8 = 101;
 }
 
-/// Most links in one answer: 32 KiB of them.
+/// The most block headers in one answer. At two hashes each, they take 32 KiB.
 pub const LINKS_MAX: usize = 512;
 
 /// Most blocks in one answer.
@@ -178,7 +180,7 @@ pub const BLOCKS_MAX: usize = 64;
 pub const ANSWER_BYTES_MAX: usize = 8 << 20;
 
 const LINK_BYTES: usize = 64;
-/// Room for a few hundred signatures with their signers' certificates.
+/// The size limit of a fetched block's signatures: room for a few hundred, with their signers' certificates.
 const SIGNATURES_BYTES_MAX: usize = 1 << 20;
 
 #[cfg(test)]

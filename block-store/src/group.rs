@@ -1,11 +1,11 @@
 //! The ordering group of a channel: its consenters in the order of their ids are the replicas `0..n`.
 //!
-//! The group's id hashes the consenters' ids, their pinned keys and a move count. So channels with the same
-//! consenters share one group, and a renewed certificate, host or port changes nothing. The move count says how
-//! often the chain has moved to other consenters ([`crate::consenter_history`]): a channel that returns to an earlier
-//! set gets a new group. Shared settings ([`replica_host::settings`]) are hashed too, unless they are the plain ones of
-//! groups that predate settings, and so are the configuration's group marks. Nodes and frontends compute the id with
-//! the same function.
+//! The group's id hashes the consenters' ids, their pinned keys and a move count. So channels with the same consenters
+//! share one group, and a renewed certificate, host or port changes nothing. The move count says how often the chain
+//! has moved to other consenters ([`crate::consenter_history`]): a channel that returns to an earlier set gets a new
+//! group. Shared settings ([`replica_host::settings`]) are hashed too, unless they equal `PLAIN`, the values of groups
+//! that were created before settings existed, and so are the configuration's group marks. Nodes and frontends compute
+//! the id with the same function.
 
 pub mod policy;
 
@@ -19,7 +19,7 @@ use replica_host::settings::{GroupSettings, Misfit, PLAIN, Settled};
 use replica_host::tls::Spki;
 use sha2::{Digest as _, Sha256};
 
-/// The members of an ordering group, as a channel's configuration writes them.
+/// The consenters that order a channel, as its configuration lists them, with their group's id and settings.
 #[derive(Clone, Debug)]
 pub struct OrderingGroup {
     view: View,
@@ -27,15 +27,17 @@ pub struct OrderingGroup {
     consenters: Vec<Consenter>,
     marks: Vec<String>,
     named: Option<NamedSettings>,
-    /// The id that a group of these consenters would have under the settings `PLAIN`.
+    /// The id that a group of these consenters would have under `PLAIN`, the baseline settings that are left out of the
+    /// hash.
     plain_id: GroupId,
-    /// The settings in force.
+    /// The shared settings in force: the configured ones, without any weights that do not fit these consenters.
     settled: Settled,
-    /// The settings as configured, for successor groups.
+    /// The shared settings from this process's own configuration, kept to compute the group after a change of
+    /// consenters.
     configured: GroupSettings,
 }
 
-/// Why the consenters of a channel are no ordering group.
+/// Why the consenters of a channel cannot form an ordering group.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum GroupError {
     /// There are too many consenters.
@@ -46,13 +48,14 @@ pub enum GroupError {
     SharedKey(u32, u32),
 }
 
-/// The first group of these consenters under default settings, for callers that need only the members.
+/// The group of these consenters, as if the channel had never changed them and this process had default settings. The
+/// id may be wrong, so this is for callers that need only the members.
 pub fn ordering_group(config: &ChannelConfig) -> Result<OrderingGroup, GroupError> {
     ordering_group_after(config, FIRST_INCARNATION, &GroupSettings::default())
 }
 
-/// The group that orders a channel with this configuration after `moves` moves. `settings` are those of this process,
-/// and count only if the configuration names none.
+/// The group that orders a channel with this configuration, after the channel has changed its group `moves` times.
+/// `settings` are those of this process, and count only if the configuration names none.
 pub fn ordering_group_after(
     config: &ChannelConfig,
     moves: u64,
@@ -90,7 +93,8 @@ impl OrderingGroup {
         self.view.group()
     }
 
-    /// How often the group's channels had moved to other consenters before they came to this group.
+    /// How often the group's channels had changed their consenters before this group. The count is part of the group's
+    /// id.
     #[must_use]
     pub const fn moves(&self) -> u64 {
         self.moves
@@ -108,26 +112,28 @@ impl OrderingGroup {
         self.named.as_ref()
     }
 
-    /// Whether the channel configurations have a group mark other than the release mark.
+    /// Whether the group's channels have a group mark, an orderer capability that is part of the group's id.
+    /// `ChannelConfig::RELEASE_MARK` does not count.
     #[must_use]
     pub fn has_marks(&self) -> bool {
         self.marks.iter().any(|mark| mark != ChannelConfig::RELEASE_MARK)
     }
 
-    /// Whether the channel configurations have the release mark, which releases before 0.3.0 cannot read.
+    /// Whether the group's channels have a configuration that releases before 0.3.0 cannot read.
+    /// `ChannelConfig::RELEASE_MARK` stands for that in the group's id.
     #[must_use]
     pub fn bars_earlier_releases(&self) -> bool {
         self.marks.iter().any(|mark| mark == ChannelConfig::RELEASE_MARK)
     }
 
-    /// Why the configured weights are not in force in this group. `None` if they are, or if none are configured.
+    /// Why the configured voting weights are not in force in this group. `None` if they are, or if none are configured.
     #[must_use]
     pub const fn misfit(&self) -> Option<&Misfit> {
         self.settled.misfit.as_ref()
     }
 
-    /// The id that this group would have under the settings `PLAIN`. Groups with equal plain ids differ only in their
-    /// settings.
+    /// The id that this group would have under `PLAIN`, the baseline settings that are left out of the hash. Groups
+    /// that agree in this id differ only in their shared settings.
     #[must_use]
     pub const fn plain_id(&self) -> GroupId {
         self.plain_id
@@ -138,7 +144,7 @@ impl OrderingGroup {
         ordering_group_after(next, self.moves + 1, &self.configured)
     }
 
-    /// The parameters that members and frontends compare in their handshakes.
+    /// The members and shared settings of this group, which nodes and frontends compare when they connect.
     #[must_use]
     pub fn handshake_parameters(&self) -> HandshakeParameters {
         HandshakeParameters { members: self.plain_id(), settings: self.settings().clone() }
@@ -169,7 +175,8 @@ impl OrderingGroup {
         self.position(|member| member.client_tls_cert.spki_der() == key || member.server_tls_cert.spki_der() == key)
     }
 
-    /// Does `config` name exactly this group's members and marks? Addresses are not compared.
+    /// Whether `config` names exactly this group's consenter ids, pinned keys and group marks. Addresses are not
+    /// compared.
     #[must_use]
     pub fn is_of(&self, config: &ChannelConfig) -> bool {
         let is_same =
@@ -210,7 +217,8 @@ impl Members for OrderingGroup {
     }
 }
 
-/// The key that may vouch for other TLS keys of a consenter. Only type BFT names one.
+/// The key of a consenter's MSP identity, which may vouch for TLS keys that the channel does not list. Only a channel
+/// of consensus type BFT names one.
 #[must_use]
 pub fn enrolment_key_of(consenter: &Consenter) -> Option<Spki> {
     consenter.identity.is_some().then(|| Spki::from_der(consenter.pinned_key().clone()))
@@ -234,8 +242,8 @@ pub fn contact_of(consenter: &Consenter) -> Contact {
     }
 }
 
-/// The hash that names a group: of every member's id and pinned key, in order, the move count, the group marks, and the
-/// settings if they are not plain.
+/// Computes a group's id. The hash covers every member's id and pinned key, in order, how often the channel has changed
+/// its group, the group marks, and the shared settings unless they equal `PLAIN`.
 pub(crate) fn group_id(
     consenters: &[Consenter],
     marks: &[String],
@@ -266,7 +274,7 @@ pub(crate) fn group_id(
     GroupId(hash.finalize().into())
 }
 
-/// The move count of a channel's first group.
+/// The count of group changes for a channel that is still in its first group.
 const FIRST_INCARNATION: u64 = 0;
 
 #[cfg(test)]

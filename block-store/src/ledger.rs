@@ -5,13 +5,14 @@
 //! (fabric-channel/CONTRACT.md#ledger).
 //!
 //! Certificates (the content of metadata slot 0) may come later and in any order, but clients see only the certified
-//! prefix. The ledger's host appends, a collector certifies, and streams read. Reading never waits for a sync.
+//! prefix. A node appends blocks, its collector of signatures certifies them, and Deliver streams read them. Reading
+//! never waits for a sync.
 //!
 //! After a state transfer a node [expects](Ledger::expect) blocks that it never cut. Until they are fetched, the blocks
 //! that it cuts wait in the `backlog`.
 //!
-//! A [pruned](Ledger::prune) ledger has every block from [`Ledger::first`] on, and a few earlier ones in its `base`.
-//! A damaged one that was opened for `repair` has all but those that the damage has hit.
+//! A [pruned](Ledger::prune) ledger has every block from [`Ledger::first`] on, and a few earlier ones in its `base`. A
+//! damaged ledger that was opened for `repair` has all blocks but those that the damage has hit.
 //!
 //! The disk space in docs/install.md follows from two runs of `orderer dev --load 300 --for 20`, with envelopes of
 //! 1,292 bytes, and `du -sb` of one node's ledger. With `--max-message-count 100`, 6,003 envelopes took 7,872,423
@@ -74,35 +75,38 @@ use crate::locking::lock_without_stalling_runtime;
 #[derive(Debug)]
 pub struct Ledger {
     state: Mutex<State>,
-    /// Held during a sync: of two concurrent syncs only one would see a failure.
+    /// Held while the ledger's files are synced. Of two concurrent syncs only one would see a failure.
     syncing: Mutex<()>,
-    /// Held while files are pruned, replaced or scrubbed. The value is a segment number: the dropped segments below it
-    /// are known to be empty.
+    /// Held while segment files are pruned, replaced or checked for damage. The value is a segment number: the pruned
+    /// segments below it are known to have been emptied.
     swept_below: Mutex<u32>,
-    /// A copy of the index's first block number, for readers that must not take the state lock.
+    /// The number of the first block that is not pruned. Copied from the index, for readers that must not wait for the
+    /// state lock.
     first: AtomicU64,
     /// The first block that an announced pruning will keep, or 0. See [`Ledger::offer_from`].
     offered_from: AtomicU64,
-    /// A copy of the index's tip, for readers that must not take the state lock.
+    /// The number and hash of the newest block. Copied from the index, for readers that must not wait for the state
+    /// lock.
     tip: Mutex<Option<Tip>>,
-    /// One past the last missing block, for readers that must not take the state lock. A value below the height is
-    /// stale.
+    /// One past the last block that has yet to be fetched, for readers that must not wait for the state lock. A value
+    /// below the height is stale.
     missing_until: AtomicU64,
-    /// The statement that was stored with the last pruning. Has its own lock, so that a status report never waits for
+    /// The node's signed statement about the last pruning. Has its own lock, so that a status report never waits for
     /// the disk.
     statement: Mutex<Option<Bytes>>,
     cache: Mutex<Cache>,
     heights: watch::Sender<Heights>,
     certified: watch::Sender<u64>,
-    /// One past the newest block that is expected or waits in the backlog.
+    /// One past the newest block that is known to be missing, or that is queued on disk behind missing blocks.
     taken: watch::Sender<u64>,
-    /// The first damage that a read has found.
+    /// The error text of the first read that has found a damaged block.
     damage: OnceLock<String>,
     /// Why the last write of a block or certificate failed. Cleared by the next successful write.
     write_fault: Mutex<Option<String>>,
-    /// The damage that awaits repair. Lock order: `state` first, then this.
+    /// The damaged files and blocks that await repair. Lock order: `state` first, then this.
     flaws: Mutex<repair::flaws::Flaws>,
-    /// Whether a read repairs a record in which a single bit has flipped.
+    /// Whether the ledger was opened to tolerate damage. If so, a read repairs a record in which a single bit has
+    /// flipped.
     is_mending: bool,
     store_time: Histogram,
 }
@@ -118,9 +122,9 @@ struct State {
 /// The heights of a ledger. They count blocks, so the newest block's number is one less.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Heights {
-    /// Blocks that are stored.
+    /// How many blocks are stored, certified or not.
     pub height: u64,
-    /// Blocks from the first on that are certified without a gap: what clients see.
+    /// How many blocks from block 0 on are certified without a gap. This is the height that clients see.
     pub certified: u64,
 }
 
@@ -140,12 +144,13 @@ impl Default for LedgerOptions {
 }
 
 impl Ledger {
-    /// Opens the ledger in `dir` with the usual options; creates what is missing.
+    /// Opens the ledger in `dir` with the default options. Creates the folder and an empty ledger if they are missing.
     pub fn open(dir: &Path) -> Result<Self, LedgerError> {
         Self::open_with(dir, LedgerOptions::default())
     }
 
-    /// Opens the ledger in `dir`. Reads every segment that was not read before; a torn tail is cut off and logged.
+    /// Opens the ledger in `dir`. Reads every segment file that has no index file. An incomplete write that a crash
+    /// left at the end is cut off and logged.
     pub fn open_with(dir: &Path, options: LedgerOptions) -> Result<Self, LedgerError> {
         Self::open_on(Arc::new(open_dir(dir)?), dir, options)
     }
@@ -211,13 +216,13 @@ impl Ledger {
         self.store_time.read()
     }
 
-    /// Subscribes to changes of both heights.
+    /// Subscribes to changes of the stored height and the certified height.
     #[must_use]
     pub fn watch(&self) -> watch::Receiver<Heights> {
         self.heights.subscribe()
     }
 
-    /// Subscribes to the certified height only, so that streams do not wake for uncertified blocks.
+    /// Subscribes to the certified height only, so that Deliver streams do not wake for uncertified blocks.
     #[must_use]
     pub fn watch_certified(&self) -> watch::Receiver<u64> {
         self.certified.subscribe()
@@ -225,9 +230,9 @@ impl Ledger {
 
     /// Stores an encoded block as number `number`. Durable after the next [`Ledger::sync`].
     ///
-    /// A block whose metadata does not parse is refused: it could never be certified. One that is stored already is
-    /// accepted again if its header is the same. While blocks before it are missing, a block waits for them in a file.
-    /// This call blocks on a file write.
+    /// A block whose metadata does not parse is refused: it could never be certified. A block that is stored already is
+    /// accepted again if its header is the same. While earlier blocks are being fetched, the new block is queued in the
+    /// file `backlog`. This call blocks on a file write.
     pub fn append(&self, number: u64, encoded: Bytes) -> Result<(), LedgerError> {
         let _entered = Stage::Ledger.enter();
         check_size(number, encoded.len())?;
@@ -300,7 +305,8 @@ impl Ledger {
         self.write_fault.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Makes everything durable, and begins a new segment. The next start then reads summaries and no block.
+    /// Makes everything durable, and begins a new segment file. The next start then reads only the segments' index
+    /// files, and no block.
     pub fn close_segment(&self) -> Result<(), LedgerError> {
         {
             let files = &mut self.state().files;
@@ -314,8 +320,8 @@ impl Ledger {
     }
 
     /// Makes the ledger discard all further blocks and certificates. Must be called before the folder is moved or
-    /// deleted. Remaining holders of the ledger would otherwise fail, which stops a node, or write into the next folder
-    /// of that name.
+    /// deleted. Tasks that still hold the ledger would otherwise get write errors, which stop a node, or write into the
+    /// next folder of that name.
     pub fn retire(&self) {
         let _syncing = self.syncing.lock().unwrap_or_else(PoisonError::into_inner);
         self.state().files.retire();
@@ -340,11 +346,12 @@ impl Ledger {
         Ok(self.state().spool.clear_below(height)?)
     }
 
-    /// Writes the summary of one full segment, so that the next start need not read the segment. Only one per call,
-    /// because the syncing thread has other work. Returns false if no segment lacked a summary.
+    /// Writes the summary (index file) of one full segment, so that the next start need not read the segment. Only one
+    /// per call, because the syncing thread has other work. Returns false if no segment lacked a summary.
     fn write_summary(&self) -> bool {
         let Some((disk, full)) = self.state().files.take_full() else { return false };
-        // A segment with known damage gets no summary, so that the next start reads it and finds the damage.
+        // A segment with known damage gets no index file, so that the next start reads the segment and finds the
+        // damage.
         if !self.flaws().files.contains_key(&full.head.number) {
             self.store_summary(&*disk, &full);
         }
@@ -355,7 +362,8 @@ impl Ledger {
         if let Err(error) = full.summary.store(disk, &full.head, full.len) {
             tracing::debug!(%error, segment = full.head.number, "the next start reads this segment again");
         }
-        // A read that found damage while the summary was being written could not remove the summary, so remove it here.
+        // A concurrent read may have found damage in the segment before its index file existed. Remove the index file
+        // in that case, so that the next start finds the damage again.
         if self.flaws().files.contains_key(&full.head.number)
             && let Err(error) = summary::forget(disk, full.head.number)
         {
@@ -363,7 +371,7 @@ impl Ledger {
         }
     }
 
-    /// Stores the next block.
+    /// Writes the next block to the last segment file, after checking that it continues the hash chain.
     fn store(&self, state: &mut State, block: &Arc<StoredBlock>, encoded: &Bytes) -> Result<(), LedgerError> {
         let number = block.number;
         let previous = state.index.tip().map_or(Bytes::new(), |tip| Bytes::copy_from_slice(&tip.header_hash));
@@ -402,8 +410,8 @@ impl Ledger {
 
     // Nothing panics half-way through a change of the state, so the state behind a poisoned lock is consistent.
     fn state(&self) -> MutexGuard<'_, State> {
-        // Only our own programs open a ledger for mending. Other programs may call from a `LocalSet`, where
-        // `lock_without_stalling_runtime` cannot be used.
+        // Only our own programs open a ledger to repair damage, so only then may the wait leave the tokio worker. Other
+        // programs may call from a `LocalSet`, where `lock_without_stalling_runtime` cannot be used.
         if self.is_mending {
             lock_without_stalling_runtime(&self.state)
         } else {

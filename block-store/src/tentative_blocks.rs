@@ -1,6 +1,6 @@
 //! Blocks that a node of this process has signed before their decision (WHEAT, thesis 5.3.2).
 //!
-//! They are pushed to waiting frontends. The embedded frontend takes their bodies from here.
+//! Their signatures are pushed to waiting frontends. The frontend in this process takes the block data from here.
 //!
 //! A block is dropped as soon as its number is decided. A ledger holds only blocks that are decided, or final because a
 //! quorum signed them in one regency.
@@ -13,15 +13,15 @@ use fabric_proto::common::{BlockHeader, MetadataSignature};
 use mod_smart::Regency;
 use tokio::sync::watch;
 
-/// A block whose batch has a quorum of WRITE votes, with this node's signature.
+/// A block that this node has signed before the decision, once its batch had a quorum of WRITE (prepare) votes.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TentativeBlock {
-    /// The regency of those WRITE votes.
+    /// The regency (leader period) in which the block's batch got its quorum of WRITE votes.
     pub regency: Regency,
-    /// The header that the signature covers.
+    /// The block header, which this node's signature covers.
     pub header: BlockHeader,
     pub header_hash: [u8; 32],
-    /// What the signature covers beside the header.
+    /// The `value` of the block's SIGNATURES slot, which the signature covers together with the header.
     pub metadata_value: Bytes,
     /// This node's block signature.
     pub signature: MetadataSignature,
@@ -29,7 +29,7 @@ pub struct TentativeBlock {
     pub data: Bytes,
 }
 
-/// The tentative blocks of one channel, by number, each in its newest form.
+/// One channel's blocks that are signed but not decided yet, by number. A block replaces an earlier one of its number.
 #[derive(Debug, Default)]
 pub struct TentativeBlocks {
     blocks: Mutex<BTreeMap<u64, Arc<TentativeBlock>>>,
@@ -37,7 +37,8 @@ pub struct TentativeBlocks {
 }
 
 impl TentativeBlocks {
-    /// Keeps a block until its number is decided. A block beyond the bounds is left out; its decision follows anyway.
+    /// Keeps a tentative block until its number is decided. A block that would exceed the limits on count and bytes is
+    /// dropped; frontends get it after the decision anyway.
     pub fn put(&self, block: TentativeBlock) {
         let mut blocks = self.lock();
         let bytes: usize = blocks.values().map(|block| block.data.len()).sum();
@@ -49,13 +50,13 @@ impl TentativeBlocks {
         }
     }
 
-    /// The blocks from this number on.
+    /// The tentative blocks from `number` on, in order.
     #[must_use]
     pub fn from(&self, number: u64) -> Vec<Arc<TentativeBlock>> {
         self.lock().range(number..).map(|(_, block)| Arc::clone(block)).collect()
     }
 
-    /// This node's signature over exactly this header and value, if it made one.
+    /// This node's signature on the tentative block `number`, if it covers exactly this header hash and metadata value.
     #[must_use]
     pub fn signature(&self, number: u64, header_hash: &[u8; 32], value: &Bytes) -> Option<MetadataSignature> {
         let blocks = self.lock();
@@ -74,7 +75,7 @@ impl TentativeBlocks {
         self.lock().clear();
     }
 
-    /// Notifies of every new block.
+    /// Subscribes to a notification for every new tentative block.
     #[must_use]
     pub fn watch(&self) -> watch::Receiver<()> {
         self.changes.subscribe()
@@ -85,7 +86,7 @@ impl TentativeBlocks {
     }
 }
 
-/// Blocks that may wait for their decision, in a channel.
+/// The most tentative blocks that may wait for their decision in one channel.
 const BLOCKS_MAX: usize = 1024;
 
 /// The most bytes of tentative blocks in one channel, unless a single block is larger.

@@ -1,7 +1,7 @@
 //! Verifies a chain from outside block by block, as a peer does.
 //!
-//! It checks number, link, form, data hash, and a signature set that satisfies BlockValidation under the configuration
-//! in force (fabric-channel/CONTRACT.md#onboarding).
+//! It checks the number, previous hash, encoding and data hash of each block, and a signature set that satisfies
+//! BlockValidation under the configuration in force (fabric-channel/CONTRACT.md#onboarding).
 
 use bytes::Bytes;
 use fabric_channel::{BlockVerifier, ChannelConfig};
@@ -43,7 +43,7 @@ pub struct VerifiedBlock {
 }
 
 impl VerifiedChain {
-    /// Continues after the blocks below `next` that the ledger holds. Reads files.
+    /// Creates a verifier that expects block `next`, and trusts the blocks below it that `ledger` holds. Reads files.
     ///
     /// # Errors
     /// The ledger lacks block `next - 1` or its config block, or cannot be read.
@@ -54,7 +54,8 @@ impl VerifiedChain {
         Ok(Self::after(Tip { number, header_hash }, config_block, config_of(ledger, config_block)?))
     }
 
-    /// Continues after the trusted block `tip`. `config`, from block `config_block`, is in force after it.
+    /// Creates a verifier that expects the block after the trusted block `tip`. `config`, from block `config_block`, is
+    /// in force there.
     pub fn after(tip: Tip, config_block: u64, config: ChannelConfig) -> Self {
         Self {
             next: tip.number + 1,
@@ -189,8 +190,8 @@ impl Rules {
     }
 }
 
-/// Drops invalid and repeated signatures. Peers ignore those, so a source can add some, but members would report the
-/// node that forwards them as misbehaving.
+/// Drops the invalid and repeated signatures of a fetched block. Peers ignore those, so the sender can add some
+/// unnoticed. But other members would report this node as misbehaving if it forwarded them.
 pub fn good_signatures(verifier: &BlockVerifier, header: &BlockHeader, mut slot0: Metadata) -> Metadata {
     let (der, mut signers) = (header.der(), Vec::new());
     slot0.signatures.retain(|signature| {
@@ -200,8 +201,8 @@ pub fn good_signatures(verifier: &BlockVerifier, header: &BlockHeader, mut slot0
     slot0
 }
 
-/// The bound on a block's metadata. A source could otherwise pad it until the ledger has no space for the certificate.
-/// The signatures of a hundred consenters, with their identities, take a fifth of it.
+/// The size limit of a fetched block's metadata. The sender could otherwise pad it until the ledger's record has no
+/// space for the certificate. The signatures of a hundred consenters, with their identities, take a fifth of this.
 const SIGNATURES_BYTES_MAX: usize = 1 << 20;
 
 /// Truncates an error message, which may quote whole fields of an unverified block and which callers keep.

@@ -1,8 +1,8 @@
 //! Which source a follower asks for blocks, for how long, and what it concludes from the answers.
 //!
-//! Nothing anchors a pulled chain before the join block, so it is valid only once it contains exactly that block. Until
-//! then a source can only waste time: when `f + 1` orderers send a block that does not fit, the pulled chain is
-//! discarded (fabric-channel/CONTRACT.md#onboarding).
+//! A source is an orderer endpoint. The blocks before the join block cannot be trusted until the pulled chain contains
+//! exactly that block. Until then a faulty source can only waste time: when `f + 1` orderers send a block that does not
+//! fit, the pulled chain is discarded (fabric-channel/CONTRACT.md#onboarding).
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -12,90 +12,97 @@ use frontend_client::late_start::ConsenterAddresses;
 
 use crate::serving::Sources;
 
-/// Rotates a follower through its block sources, one turn each. A source is identified by its address.
+/// Rotates a follower through the orderer endpoints from which it pulls blocks, one turn each. Such a source is
+/// identified by its address.
 #[derive(Clone, Debug)]
 pub struct Turns {
     join: Tip,
-    /// Maps the sources' addresses to orderers. If `None`, any single source is believed.
+    /// Maps endpoint addresses to consenters, to tell when `f + 1` different orderers agree. If `None`, a single
+    /// endpoint is believed.
     witnesses: Option<ConsenterAddresses>,
     /// How often this follower has discarded its pulled chain and begun again.
     attempt: usize,
     taken: usize,
-    /// The first block that was missing when the last turn ended.
+    /// The first block that the follower still lacked when it last changed its source.
     next: u64,
     pause: Duration,
-    /// The sources that sent a block that does not fit.
+    /// The orderer endpoints that have sent a block, up to the join block, that does not continue the pulled chain.
     unfitting: BTreeSet<String>,
-    /// The source that sent the newest pulled block.
+    /// The orderer endpoint that has sent the newest pulled block.
     newest_from: Option<String>,
     wait: Wait,
-    /// The highest block number that the sources have reported.
+    /// The newest block number that the channel's orderers have reported.
     newest: u64,
-    /// How often the timeout for a block that exists has doubled, because blocks are large or links slow.
+    /// How often the timeout for a block that is known to exist has been doubled, because blocks are large or the
+    /// network is slow.
     doublings: u32,
 }
 
-/// What the sources have answered since the last block.
+/// What the orderer endpoints have answered since the follower last got a block.
 #[derive(Clone, Debug, Default)]
 struct Wait {
     turns: usize,
     is_lacked: bool,
     has_timed_out: bool,
     contradicting: BTreeSet<String>,
-    /// The sources that have denied this node read access. An unreachable source keeps its last answer.
+    /// The orderer endpoints that have denied this node read access. An endpoint that becomes unreachable stays in the
+    /// set.
     forbidding: BTreeSet<String>,
-    /// How many received blocks have not continued our chain since a source was last unreachable.
+    /// How many received blocks have contradicted our chain since a request to an orderer endpoint last failed.
     contradictions: usize,
 }
 
 impl Wait {
     /// Counts a block that does not continue our chain, and returns whether to give the chain up. A channel may have
-    /// too few endpoints to be sure of a correct one. Then it is enough that all sources keep contradicting the chain.
+    /// too few endpoints to be sure of a correct one. Then it is enough that all `sources` endpoints keep contradicting
+    /// the chain. `against` is how many do.
     const fn count_contradiction(&mut self, against: usize, sources: usize) -> bool {
         self.contradictions += 1;
         against >= sources && self.contradictions >= CONTRADICTIONS_MAX
     }
 }
 
-/// How a source's turn has ended.
+/// Why a follower has stopped pulling blocks from one orderer endpoint, its source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum End {
-    /// The turn's time is up, or no more blocks are needed.
+    /// The time allowed for one source is up, or no more blocks are needed.
     Over,
     /// No block came in time.
     Silent,
-    /// The source does not let this node read.
+    /// The orderer denies this node read access to the channel.
     Forbidden,
-    /// The source has pruned the requested block.
+    /// The orderer has pruned the requested block.
     Lacks,
-    /// The source's block does not verify.
+    /// The orderer has sent a block that does not verify.
     Unfit,
-    /// The source's block is signed by the consenters, but does not follow our last block.
+    /// The orderer has sent a block that the consenters have signed, but that does not follow our last block.
     Contradicts,
-    /// The source's block fits our chain and has the join block's number, but is not the join block.
+    /// The orderer's block continues the pulled chain and has the join block's number, but is not the join block.
     OtherJoinBlock,
     /// Any other failure.
     Failed,
 }
 
-/// What the follower does after a turn.
+/// What a follower does after it has stopped pulling from one orderer endpoint.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Next {
-    /// Give the next source its turn, after this pause.
+    /// Pull from the next orderer endpoint, after this pause.
     Turn(Duration),
-    /// Discard the pulled chain. Fast retries would cure neither a malicious source nor a wrong join block.
+    /// Discard the pulled chain, which does not lead to the join block, and begin again after a pause. Fast retries
+    /// would cure neither a malicious orderer nor a wrong join block.
     Misled {
-        /// The source of the newest block of the discarded chain.
+        /// The orderer endpoint that has sent the newest block of the discarded chain.
         source: String,
         /// How long to wait before the follower begins again.
         pause: Duration,
     },
-    /// The ledger holds another history than the orderers.
+    /// Give up: this node's ledger holds another history than the orderers have.
     Lost,
 }
 
 impl Turns {
-    /// For a follower that lacks the blocks from `next` on. Each attempt begins with another source.
+    /// Creates the rotation for a follower that lacks the blocks from `next` on. `attempt` counts how often it has
+    /// begun again, so that each attempt starts at another orderer endpoint.
     #[must_use]
     pub fn new(join: Tip, witnesses: Option<ConsenterAddresses>, attempt: usize, next: u64) -> Self {
         let (unfitting, newest_from, wait) = Default::default();
@@ -114,7 +121,7 @@ impl Turns {
         }
     }
 
-    /// The source whose turn it is.
+    /// Picks the orderer endpoint to pull from now.
     #[must_use]
     pub fn source<'a, S>(&self, sources: &'a [S]) -> Option<&'a S> {
         sources.get((self.attempt + self.taken) % sources.len().max(1))
@@ -130,32 +137,34 @@ impl Turns {
         if number <= self.newest { QUIET_MAX.saturating_mul(1 << doublings) } else { QUIET_MAX }
     }
 
-    /// Whether a turn must end after `lasted`. Blocks do not prolong a turn, or a source could keep it by trickling
-    /// them.
+    /// Whether the follower must change to the next orderer endpoint after pulling from one for `lasted`. Received
+    /// blocks do not extend the time, or a faulty endpoint could hold the follower by trickling them.
     #[must_use]
     pub fn is_over(&self, lasted: Duration) -> bool {
         lasted >= TURN
     }
 
-    /// Whether a block that fits shows that the pulled chain is not that of the join block.
+    /// Whether `block` has the join block's number but another hash. The pulled chain is then not the one that was
+    /// joined.
     #[must_use]
     pub fn is_other_join_block(&self, block: Tip) -> bool {
         block.number == self.join.number && block != self.join
     }
 
-    /// Records what the sources answered when they were asked for their newest block.
+    /// Records the newest block number that the channel's orderers have reported. Blocks up to it get a longer timeout.
     pub const fn on_sources(&mut self, sources: Sources) {
         if let Sources::Have(number) = sources {
             self.newest = number;
         }
     }
 
-    /// Updates the map from addresses to orderers for the newest configuration. `None` if that forms no group.
+    /// Updates the map from endpoint addresses to consenters for the newest configuration. `None` if its consenters
+    /// form no valid group.
     pub fn on_witnesses(&mut self, witnesses: Option<ConsenterAddresses>) {
         self.witnesses = witnesses;
     }
 
-    /// Starts afresh after a fast-forward has made `first` the ledger's first block.
+    /// Forgets the answers so far, after the ledger has skipped pruned blocks and begins at block `first`.
     pub fn on_fast_forward(&mut self, first: u64) {
         *self = Self { taken: self.taken, ..Self::new(self.join, self.witnesses.take(), self.attempt, first) };
     }
@@ -165,7 +174,8 @@ impl Turns {
         (self.unfitting, self.wait, self.pause) = (BTreeSet::new(), Wait::default(), PAUSE_MIN);
     }
 
-    /// Ends the turn of `source`. `sources` is the number of all sources, and `next` the first block still missing.
+    /// Records why pulling from the endpoint `source` has ended, and says what to do next. `sources` is the number of
+    /// all endpoints, and `next` the first block still missing.
     pub fn on_end(&mut self, (source, sources): (&str, usize), next: u64, end: End) -> Next {
         let has_advanced = std::mem::replace(&mut self.next, next) < next;
         if has_advanced {
@@ -182,7 +192,8 @@ impl Turns {
             End::OtherJoinBlock => return self.misled_by(source),
             End::Silent => {
                 self.wait.forbidding.remove(source);
-                // This address also leads to an orderer that does not contradict our chain.
+                // An endpoint that has contradicted our chain earlier is silent this time. So its address also leads to
+                // an orderer that does not contradict us, and the count of contradictions starts again.
                 if self.wait.contradicting.contains(source) {
                     self.wait.contradictions = 0;
                 }
@@ -191,7 +202,8 @@ impl Turns {
             End::Lacks => self.wait.is_lacked = true,
             End::Unfit | End::Contradicts if next <= self.join.number => {
                 self.unfitting.insert(source.to_owned());
-                // The source that sent the pulled chain may never contradict it, so its answer is not waited for.
+                // Count the endpoint that has sent the pulled chain as contradicting too. It may never contradict its
+                // own blocks, so waiting for all endpoints would never end.
                 let chain_source = self.newest_from.iter().filter(|it| !self.unfitting.contains(*it)).count();
                 if self.suffice(&self.unfitting)
                     || self.wait.count_contradiction(self.unfitting.len() + chain_source, sources)
@@ -200,7 +212,8 @@ impl Turns {
                 }
             }
             End::Contradicts => {
-                // When a source comes a second time, all have had their turn, and none continued our chain.
+                // If an endpoint contradicts our chain a second time, all others have been tried in between, and none
+                // has continued the chain.
                 let is_again = !self.wait.contradicting.insert(source.to_owned());
                 let against = self.wait.contradicting.len();
                 if is_again && self.suffice(&self.wait.contradicting) || self.wait.count_contradiction(against, sources)
@@ -214,22 +227,24 @@ impl Turns {
         self.wait.turns += 1;
         self.wait.has_timed_out |= end == End::Silent && !has_advanced && next <= self.newest.max(self.join.number);
         let ends_round = !has_advanced && self.wait.turns.is_multiple_of(sources.max(1));
-        // Double the timeout only if no source was in time. Otherwise a faulty one could buy time to withhold blocks.
+        // Double the block timeout only after a whole round in which no endpoint was in time. Otherwise a faulty one
+        // could buy time to withhold blocks.
         if ends_round && std::mem::take(&mut self.wait.has_timed_out) {
             self.doublings = DOUBLINGS_MAX.min(self.doublings + 1);
         }
-        // Waiting for a silent source counts as the pause.
+        // No backoff after progress, or after a silent endpoint, for which the follower has waited already.
         if has_advanced || end == End::Silent {
             self.pause = PAUSE_MIN;
         } else if ends_round {
-            // The long pause comes only between rounds, or each dead source would delay the one that works.
+            // Back off only after all endpoints have been tried, or each dead one would delay the one that works.
             self.pause = (self.pause * 2).min(PAUSE_MAX);
             return Next::Turn(self.pause);
         }
         Next::Turn(PAUSE_MIN)
     }
 
-    /// Whether all sources have been asked for the next block in vain, and at least one has pruned it.
+    /// Whether all `sources` orderer endpoints have been asked for the next block in vain, and at least one has pruned
+    /// it.
     #[must_use]
     pub const fn is_starved(&self, sources: usize) -> bool {
         self.wait.is_lacked && self.wait.turns >= sources
@@ -240,7 +255,7 @@ impl Turns {
         self.suffice(&self.wait.forbidding) || sources.all(|source| self.wait.forbidding.contains(source))
     }
 
-    /// Do these sources stand for more orderers than may be faulty?
+    /// Whether these endpoint addresses belong to more orderers than may be faulty.
     fn suffice(&self, sources: &BTreeSet<String>) -> bool {
         let sources: Vec<&str> = sources.iter().map(String::as_str).collect();
         !sources.is_empty() && self.witnesses.as_ref().is_none_or(|it| it.seem_to_include_correct(&sources))
@@ -251,29 +266,32 @@ impl Turns {
     }
 }
 
-/// How many contradicting blocks it takes to give a chain up if the sources are too few to include a correct one for
-/// certain. One address may lead to several orderers, and a faulty one must not undo what the others have sent.
+/// How many contradicting blocks it takes to give our chain up, if the channel has too few endpoints to include a
+/// correct orderer for certain. One address may lead to several orderers, and a faulty one must not undo what the
+/// others have sent.
 const CONTRADICTIONS_MAX: usize = 16;
 
 /// The initial timeout for a block up to the join block. Such a block is known to exist.
 const BLOCK_WAIT_MAX: Duration = Duration::from_secs(10);
 
-/// How long a source may be silent before another is asked. The channel may be idle, or the source may hide blocks.
+/// How long an orderer endpoint may be silent before the follower asks another. The channel may be idle, or the
+/// endpoint may hide blocks.
 const QUIET_MAX: Duration = Duration::from_secs(15);
 
-/// How often the block timeout may double. Enough for the largest block at 100 kB/s.
+/// How often a follower's timeout for a block may double. Enough for the largest block at 100 kB/s.
 const DOUBLINGS_MAX: u32 = 7;
 
-/// How often the timeout may double after the join block. Clients may be waiting for the follower by then, so no source
-/// may stall it for more than a minute.
+/// How often the timeout may double for blocks after the join block. Clients may be waiting for the follower by then,
+/// so no orderer may stall it for more than a minute.
 const LATER_DOUBLINGS_MAX: u32 = 2;
 
-/// The length of a source's turn. Each change of source costs a connection, and the blocks that were in flight.
+/// How long a follower pulls from one orderer endpoint before it changes to the next. Each change costs a connection,
+/// and the blocks that were in flight.
 const TURN: Duration = Duration::from_secs(15);
 
-/// The pause after a failure.
+/// A follower's pause before it tries the next orderer endpoint after a failure.
 pub const PAUSE_MIN: Duration = Duration::from_millis(100);
-/// The longest pause, reached after all sources have failed repeatedly.
+/// A follower's longest pause, reached after all orderer endpoints have failed repeatedly.
 pub const PAUSE_MAX: Duration = Duration::from_secs(10);
 
 #[cfg(test)]

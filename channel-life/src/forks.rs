@@ -6,7 +6,7 @@
 
 use fabric_proto::block::Tip;
 
-/// A chain that can be sampled.
+/// A chain of blocks whose header hashes can be looked up, to compare it with another node's.
 pub trait Chain {
     fn tip(&self) -> Option<Tip>;
 
@@ -14,13 +14,15 @@ pub trait Chain {
     fn earlier_hash(&self, number: u64) -> Option<[u8; 32]>;
 }
 
-/// The samples that a member reports of its chain: the tip, and its own block wherever another member's sample differs.
-/// So the member with the shorter chain learns of a fork too. `before` holds the samples of its last report.
+/// The samples (block numbers with header hashes) that this member reports of its chain: its tip, and its own block
+/// wherever another member's sample differs. So the member with the shorter chain learns of a fork too. `before` holds
+/// the samples of its last report.
 pub fn samples<'a>(chain: &impl Chain, before: &[Tip], members: impl Iterator<Item = &'a [Tip]>) -> Vec<Tip> {
     let Some(tip) = chain.tip() else { return Vec::new() };
     let answer = |theirs: &[Tip]| theirs.iter().filter_map(|it| differing(chain, *it)).min_by_key(|own| own.number);
     let mut answers: Vec<Tip> = members.filter_map(answer).collect();
-    // Reports cross in flight. Unless earlier answers are repeated, two members could swap two numbers for ever.
+    // Repeat the differing blocks of the last report. Reports cross in flight, so two members could otherwise keep
+    // answering each other's block number, and never report the same one.
     if !answers.is_empty() {
         answers.extend(before.iter().skip(1).filter_map(|earlier| sample(chain, earlier.number)));
     }
@@ -49,7 +51,8 @@ pub fn contradict(one: &[Tip], other: &[Tip]) -> bool {
     one.iter().any(|one| other.iter().any(|other| one.number == other.number && one != other))
 }
 
-/// Samples per channel in a report: one for the tip, and one for each of a few diverging branches.
+/// The most block hashes per channel in a member's report: one for its tip, and one for each of a few diverging
+/// branches.
 pub(crate) const SAMPLES_MAX: usize = 8;
 
 #[cfg(test)]

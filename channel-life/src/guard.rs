@@ -1,7 +1,7 @@
 //! The guard: whether a channel can go on under a configuration (docs/channels.md#what-is-refused).
 //!
-//! It judges by effect. Peers verify each block under the preceding configuration, so nothing can follow one under
-//! which no block is valid or no update passes.
+//! The guard judges a configuration by its effect. Peers verify each block under the preceding configuration, so
+//! nothing can follow one under which no block is valid or no update passes.
 //!
 //! ```text
 //! certifying   the real signers, validated under its MSPs, are a quorum and satisfy BlockValidation
@@ -12,8 +12,8 @@
 //! ```
 //!
 //! An update is refused only for what it makes worse, so a flawed channel can be repaired in steps. The guard runs
-//! before an update is ordered, so its verdicts may change with any release. It includes [`update_rule`], which is the
-//! part that the members apply again when they execute the update.
+//! before an update is ordered, so its verdicts may change with any release. The guard includes [`update_rule`], which
+//! is the part that the members apply again when they execute the update.
 
 mod advice;
 mod certifying;
@@ -36,7 +36,7 @@ pub(crate) use self::certifying::check_without;
 pub use self::peers::sole_endpoint;
 pub use self::warnings::{Authors, of_authors};
 
-/// What is known of a channel besides its configuration.
+/// What a node knows of a channel besides its configuration, and needs in order to check an update.
 #[derive(Clone, Copy, Debug)]
 pub struct Known<'a> {
     /// The identity with which each consenter signs blocks.
@@ -51,14 +51,14 @@ impl<'a> Known<'a> {
     }
 }
 
-/// Why a configuration is not taken. The text names the cause and the remedy.
+/// Why a configuration or an update is refused. The text names the cause and the remedy.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum Refusal {
-    /// The channel would stop.
+    /// The channel would stop under the new configuration, so the refusal is final.
     #[error("{0}")]
     Stops(String),
-    /// The result depends on signers that are not known yet, or on nodes that have not answered. The same request may
-    /// pass later.
+    /// The result depends on block signers that are not known yet, or on nodes that have not answered. The same request
+    /// may pass later.
     #[error("{0}")]
     Undecided(String),
 }
@@ -70,8 +70,8 @@ impl From<Stops> for Refusal {
 }
 
 impl Refusal {
-    /// The refusal of a check that has failed. It is undecided if the check would pass with good answers from all nodes
-    /// that have given none.
+    /// Makes the refusal for a failed check. It is [`Self::Undecided`] if `passes_at_best`: the check would pass if
+    /// every silent node gave a good answer.
     pub(crate) fn new(why: String, passes_at_best: bool) -> Self {
         if passes_at_best { Self::Undecided(why) } else { Self::Stops(why) }
     }
@@ -95,7 +95,8 @@ pub fn check_update(current: &ChannelConfig, next: &ChannelConfig, known: Known<
     Ok(warnings::of_update(&now, &then))
 }
 
-/// Whether the verdict on an update could change once more signers are known.
+/// Whether the verdict on an update could change once more consenters have shown the identity with which they sign
+/// blocks.
 #[must_use]
 pub fn depends_on_signers(current: &ChannelConfig, next: &ChannelConfig, known: Known<'_>) -> bool {
     certifying::check_known(&known.validate(current), &known.validate(next)).is_err()
@@ -104,9 +105,9 @@ pub fn depends_on_signers(current: &ChannelConfig, next: &ChannelConfig, known: 
 /// Checks the configuration that a channel is to begin with.
 ///
 /// # Errors
-/// An MSP that verifies no signature, a part that is not on the allowlist, or the first of the configuration's
-/// [`flaws`]. As in earlier releases, two kinds of flaw are only warnings: those that cut peers off, and a Readers or
-/// Writers policy that only several signers together satisfy.
+/// An MSP that verifies no signature, a certificate, policy or option that is not on the allowlist, or the first of the
+/// configuration's [`flaws`]. As in earlier releases, two kinds of flaw are only warnings: those that cut peers off,
+/// and a Readers or Writers policy that only several signers together satisfy.
 pub fn check_genesis(config: &ChannelConfig, known: Known<'_>) -> Result<(), String> {
     let is_hopeless = |policy: &Policy| policy.signers_lacking(&[], &|_| true).is_none();
     let slips = changing::wrong_hash_families(None, config).chain(releases::flaw(config));
@@ -120,8 +121,8 @@ pub fn flaws(config: &ChannelConfig, known: Known<'_>) -> Vec<String> {
     flaws_among(config, known, &|_| true).into_iter().chain(peers::flaws(config)).collect()
 }
 
-/// The flaws that do not concern peers. `counts` decides whether a Readers or Writers policy that no single signer
-/// satisfies is reported.
+/// The reasons why a channel cannot go on under `config`, apart from peers being unable to reach it. `counts` decides
+/// whether a Readers or Writers policy that no single signer satisfies is reported.
 fn flaws_among(config: &ChannelConfig, known: Known<'_>, counts: &dyn Fn(&Policy) -> bool) -> Vec<String> {
     let metadata = check_raft_metadata(config).err().map(|why| {
         format!("/Channel/Orderer/ConsensusType: {why}; every update that does not correct this is refused")
@@ -138,7 +139,8 @@ pub fn warnings(config: &ChannelConfig, known: Known<'_>) -> Vec<String> {
     warnings::of_config(&known.validate(config))
 }
 
-/// Whether the signers leave the channel all its fault tolerance.
+/// Whether the consenters' signing identities cause no warning. They are then valid and distinct, satisfy Readers, and
+/// leave the channel all its fault tolerance.
 #[must_use]
 pub fn has_sound_signers(config: &ChannelConfig, known: Known<'_>) -> bool {
     warnings::of_signers(&known.validate(config)).is_empty()
@@ -155,7 +157,8 @@ pub fn check_administrator(config: &ChannelConfig, serialized: &[u8]) -> Result<
         .ok_or_else(|| format!("as a member of {}, it may change nothing of /Channel/Orderer", identity.msp_id()))
 }
 
-/// Checks that these consenters are a quorum that can certify blocks. Unknown signers are assumed to be valid.
+/// Checks that these consenters are a quorum that can certify blocks. A consenter whose signing identity is unknown is
+/// assumed to have a valid one.
 ///
 /// # Errors
 /// The cause, without a remedy: the usual remedies need a channel that still orders.
@@ -164,15 +167,16 @@ pub fn check_signers(config: &ChannelConfig, known: Known<'_>, consenter_ids: &[
     update_rule::certifying::cause(&consenters).map_or(Ok(()), Err)
 }
 
-/// Whether these consenters, validated under the configuration's MSPs, satisfy BlockValidation. Unknown signers are
-/// assumed to be valid.
+/// Whether these consenters, validated under the configuration's MSPs, satisfy BlockValidation. A consenter whose
+/// signing identity is unknown is assumed to have a valid one.
 #[must_use]
 pub fn can_certify(config: &ChannelConfig, signers: &Signers, consenter_ids: &[u32]) -> bool {
     let consenters = ValidatedConsenters::plain(config, signers);
     consenters.only(|consenter| consenter_ids.contains(&consenter.id)).signers_lacking() == Some(0)
 }
 
-/// Checks that the block signatures of a consenter are valid under the configuration. An unknown signer passes.
+/// Checks that the block signatures of a consenter are valid under the configuration. A consenter whose signing
+/// identity is unknown passes.
 pub fn signature_counts(config: &ChannelConfig, signers: &Signers, consenter: &Consenter) -> Result<(), String> {
     consenters::signer(config, signers, consenter).transpose().map(drop)
 }

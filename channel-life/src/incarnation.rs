@@ -1,4 +1,5 @@
-//! The incarnation that leads to a group which has never existed (docs/internals/membership.md#group-marks).
+//! Picks an unused incarnation: the number in an orderer capability that gives the same consenters a new group id
+//! (docs/internals/membership.md#group-marks).
 //!
 //! An incarnation is needed by the remedies for lost disks, and by a recovery. The lost disks may be the only ones that
 //! knew which numbers are taken. So the number is the current time, which nothing earlier has used.
@@ -8,7 +9,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use fabric_channel::ChannelConfig;
 
-/// An unused incarnation above that of `config`: normally `now` in Unix seconds. `None` if no higher number exists.
+/// An incarnation number above that of `config`, which gives the channel's consenters a group id that was never used:
+/// normally `now` in Unix seconds. `None` if no higher number exists.
 #[must_use]
 pub fn unused(config: &ChannelConfig, now: SystemTime) -> Option<NonZeroU32> {
     let next = config.orderer_capabilities().incarnation().map_or(Some(NonZeroU32::MIN), |it| it.checked_add(1))?;

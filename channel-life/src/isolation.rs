@@ -1,9 +1,9 @@
 //! Decides whether a channel or the whole node stops when a group's state cannot be written to a channel's ledger.
 
-/// Why a group's state cannot be written to a channel's ledger.
+/// Why the blocks that a group has ordered cannot be written to a channel's ledger.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cause {
-    /// The group has opened the channel with another block than the one that was joined.
+    /// The group has begun the channel from another genesis block than the one that this node has joined.
     OtherGenesis,
     /// The ledger has other blocks than the group has made.
     OtherHistory,

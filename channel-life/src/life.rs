@@ -1,9 +1,10 @@
-//! The life of all channels at one node: joining, ordering, following, moving and removing them, and the quiescence of
-//! their groups.
+//! The life of all channels at one node: joining, ordering, following, moving and removing them, and stopping the
+//! groups that have no channel left.
 //!
-//! Each [`Input`] returns [`Step`]s, which the host performs in order. If a step yields a new input, the steps for that
-//! input come before the remaining ones. A note is durable before the step that depends on it, so a crash may separate
-//! any two steps: the next start finds the channel's role from the disk alone.
+//! Each [`Input`] returns [`Step`]s, which the host (the node or the simulator) performs in order. If a step yields a
+//! new input, the steps for that input come before the remaining ones. What a step records on disk is durable before
+//! the step that depends on it, so a crash may separate any two steps: the next start finds the channel's role from the
+//! disk alone.
 
 mod channel;
 mod departures;
@@ -42,7 +43,7 @@ pub enum Scope {
 /// The state machine that decides a node's role in each channel. One serves all channels, because they share groups.
 #[derive(Debug)]
 pub struct Life {
-    /// How long a group without channels must be quiet before it sleeps.
+    /// How long a group without channels must be idle before its replica is stopped.
     quiescence_time: Duration,
     scope: Scope,
     channels: BTreeMap<ChannelId, Channel>,
@@ -56,7 +57,8 @@ impl Life {
         Self { quiescence_time, scope, channels: BTreeMap::new(), groups: Groups::default(), stints: 0 }
     }
 
-    /// Checks that the name is free for a join. A join may replace a takeover that has failed.
+    /// Checks that the channel name is free for a join. A name whose takeover from a stock orderer's files has failed
+    /// counts as free.
     pub fn may_join(&self, id: &ChannelId) -> Result<(), Refusal> {
         match self.channels.get(id) {
             None | Some(Channel { phase: Phase::Failed, not_taken_over: Some(_), .. }) => Ok(()),
@@ -65,9 +67,10 @@ impl Life {
         }
     }
 
-    /// Checks that a join may use a genesis block. A takeover tends to fail at all consenters alike, and from a genesis
-    /// block they would order new blocks in place of those that peers have. `lone_log` describes a write-ahead log that
-    /// is [all that this node knows](crate::takeover::knows_only_the_log) of the channel.
+    /// Refuses a join with a genesis block if a stock orderer had this channel here and its takeover has not succeeded.
+    /// A takeover tends to fail at all consenters alike, and from a genesis block they would order new blocks in place
+    /// of those that peers have. `lone_log` describes a stock orderer's write-ahead log that is [all that this node
+    /// knows](crate::takeover::knows_only_the_log) of the channel.
     ///
     /// # Errors
     /// Fabric's orderer had a chain of this name here, and it has not been taken over.
@@ -117,7 +120,8 @@ impl Life {
     }
 
     fn on_start(&mut self, found: Vec<(ChannelId, Found)>, steps: &mut Vec<Step>) {
-        // A channel that was removed and joined anew depends on its group's state, so the groups must recover first.
+        // Start a channel that was removed and joined again only after the groups have recovered. Its group's state
+        // shows whether the earlier chain of that name is still there.
         let waits =
             |(id, found): &(ChannelId, Found)| matches!(found, Found::Joined(survey) if survey.is_joined_anew(id));
         let (anew, others): (Vec<_>, Vec<_>) = found.into_iter().partition(waits);

@@ -1,4 +1,4 @@
-//! Votes on the metadata value of a block that has no certificate yet.
+//! Determines the value in the SIGNATURES metadata slot that a node signs for a fetched block without a certificate.
 //!
 //! The value names the instance that completed the block. A node that was away must learn it from others, and a
 //! malicious source could send a wrong one, so that our signature would never combine with the others'. The node
@@ -13,20 +13,20 @@ use fabric_proto::metadata::metadata_value;
 use mod_smart::{ReplicaId, View, Voters};
 use prost::Message as _;
 
-/// The votes on the blocks that are fetched next.
+/// The metadata values that other members report for the blocks being fetched. This node signs the most frequent one.
 #[derive(Debug)]
 pub struct MetadataVotes {
     view: View,
-    /// How many members can be asked.
+    /// How many other members can be asked for a block's metadata value.
     sources: usize,
     by_number: BTreeMap<u64, BlockVotes>,
 }
 
 #[derive(Debug, Default)]
 struct BlockVotes {
-    /// The reported values with their voters, in order of arrival.
+    /// The metadata values reported for one block, each with the members that reported it, in order of arrival.
     values: Vec<(Bytes, Voters)>,
-    /// Has every reachable source been asked?
+    /// Whether every reachable member has been asked for this block's metadata value.
     is_settled: bool,
 }
 
@@ -36,8 +36,8 @@ impl MetadataVotes {
         Self { view, sources, by_number: BTreeMap::new() }
     }
 
-    /// Records a member's signatures slot for a block. A value that no correct member would sign counts as a vote for
-    /// the empty value.
+    /// Records the metadata value in the SIGNATURES slot that member `source` has sent for a block. A malformed or
+    /// oversized value counts as a vote for the empty value.
     pub fn record(&mut self, number: u64, source: ReplicaId, slot0: &Bytes) {
         let value = Metadata::decode(slot0.clone()).map(|slot0| slot0.value).unwrap_or_default();
         let value = if value.len() > VALUE_BYTES_MAX { Bytes::new() } else { value };
@@ -49,35 +49,36 @@ impl MetadataVotes {
             Some((_, members)) => {
                 members.insert(source);
             }
-            // Copy the value, so that it does not keep the whole network frame alive.
+            // Copy the metadata value, so that it does not keep the whole network frame alive.
             None => values.push((Bytes::copy_from_slice(&value), Voters::from_iter([source]))),
         }
     }
 
-    /// The value to sign, once it is known. A reported value that does not name `last_config` is replaced, because
-    /// stored data depends on the config block that the value names.
+    /// The metadata value to sign for block `number`, once enough members have reported one. A value that does not name
+    /// `last_config` as the last config block is replaced, because stored data depends on that index.
     pub fn value_to_sign(&self, number: u64, last_config: u64) -> Option<Bytes> {
         let reported = self.value(number)?;
         Some(if names(&reported, last_config) { reported } else { metadata_value(last_config, Bytes::new()) })
     }
 
-    /// The most frequent value, once a correct member has reported it or all sources have been asked. A block without a
-    /// useful signature is better than no block.
+    /// The most often reported metadata value of a block, once a correct member has reported it or all members have
+    /// been asked. A wrong value makes our signature useless, which is better than not storing the block.
     fn value(&self, number: u64) -> Option<Bytes> {
         let BlockVotes { values, is_settled } = self.by_number.get(&number)?;
-        // The first value wins a tie.
+        // Search in reverse, so that among equally frequent metadata values the one reported first wins.
         let (value, members) = values.iter().rev().max_by_key(|(_, members)| members.len())?;
         let voters: usize = values.iter().map(|(_, members)| members.len()).sum();
         let is_clear = *is_settled || voters >= self.sources || self.view.is_any_correct(*members);
         is_clear.then(|| value.clone())
     }
 
-    /// The first of these blocks whose value is not known.
+    /// The first of these blocks for which too few members have reported a metadata value.
     pub fn first_unclear(&self, mut blocks: Range<u64>) -> Option<u64> {
         blocks.find(|number| self.value(*number).is_none())
     }
 
-    /// Records that no further source can be asked about these blocks.
+    /// Records that no further member can be asked about these blocks, so the most frequent metadata value so far is
+    /// used.
     pub fn settle(&mut self, blocks: Range<u64>) {
         blocks.for_each(|number| self.by_number.entry(number).or_default().is_settled = true);
     }
@@ -88,13 +89,13 @@ impl MetadataVotes {
     }
 }
 
-/// Does a metadata value name this block as the last config block?
+/// Whether the encoded `OrdererBlockMetadata` in `value` names block `last_config` as the last config block.
 pub fn names(value: &Bytes, last_config: u64) -> bool {
     let said = OrdererBlockMetadata::decode(value.clone()).ok().and_then(|said| said.last_config);
     said.is_some_and(|said| said.index == last_config)
 }
 
-/// Longest value that is remembered. Those of our blocks have some twenty bytes.
+/// The size limit of a metadata value that another member reports. Those of our blocks have some twenty bytes.
 const VALUE_BYTES_MAX: usize = 1 << 10;
 
 #[cfg(test)]

@@ -21,10 +21,11 @@ pub const fn is_at_work(verdict: &Verdict, orders: bool) -> bool {
     orders && matches!(verdict.reason(), None | Some(Reason::Fetching | Reason::Behind))
 }
 
-/// Whether a search that fails or finds no move also compares the orderers' blocks with ours.
+/// Whether this node, if it finds no config block that has moved the channel, also compares the orderers' blocks with
+/// its own.
 ///
-/// A recovery may have given the number of one of our blocks to its own. Then no move follows our chain, and the others
-/// refuse the links that would carry their [samples](crate::forks).
+/// The block of a disaster recovery may have the number of one of our blocks. Then no move follows our chain, and the
+/// others refuse the links over which they would report their [block hashes](crate::forks).
 #[must_use]
 pub const fn compares_chains(verdict: &Verdict) -> bool {
     matches!(verdict.reason(), Some(Reason::NoQuorum | Reason::Forked))
@@ -38,7 +39,8 @@ pub const fn compares_chains(verdict: &Verdict) -> bool {
 /// chain may end below the fork.
 #[must_use]
 pub fn is_contradicted(chain: &impl Chain, me: ReplicaId, shown: &[(ReplicaId, Tip)], view: &View) -> Option<bool> {
-    // Our address may lead to a forgotten frontend. Another genesis block is a wrong join, and no fork.
+    // Ignore answers from this node's own address, which may lead to a forgotten frontend. Ignore block 0 too: another
+    // genesis block means a wrong join, and no fork.
     let others = || shown.iter().filter(|(member, theirs)| *member != me && theirs.number > 0);
     let differing = others().filter(|(_, theirs)| forks::differing(chain, *theirs).is_some());
     let differing: Voters = differing.map(|(member, _)| *member).collect();
@@ -51,9 +53,9 @@ pub fn is_contradicted(chain: &impl Chain, me: ReplicaId, shown: &[(ReplicaId, T
     (!view.is_quorum(rest) && differing.len() >= 2).then_some(true)
 }
 
-/// Whether to leave the group according to our own ledger. `None` if the ledger has no move; others may then prove one.
-/// `moves` are the numbers of the blocks that begin a span, oldest first. `next` is the first block without a
-/// certificate.
+/// Whether our own ledger says that this node should leave the channel's group. `None` if the ledger has no change of
+/// group after block `opened_at`; others may then prove one. `moves` are the numbers of the config blocks that change
+/// the group, oldest first. `next` is the first block without a certificate.
 ///
 /// A member stays until it has the move's certificate itself. A faulty member could show the certificate once, and
 /// withhold it after the others have left and sign no more.
@@ -62,23 +64,24 @@ pub fn by_own_ledger(opened_at: u64, next: u64, moves: impl IntoIterator<Item = 
     moves.into_iter().find(|number| *number > opened_at).map(|number| number < next)
 }
 
-/// Verifies the config blocks that one orderer sends, in order, to find a move.
+/// Verifies the config blocks that one orderer sends, in order, to find one that moves the channel to another group.
 #[derive(Debug)]
 pub struct MoveVerifier {
     config: ChannelConfig,
     is_proof: bool,
 }
 
-/// A config block that moves the channel. It counts only once the headers before it are seen to follow our chain:
-/// another channel of the same name may have had the same consenters.
+/// A config block from another orderer that moves the channel to another group. It counts only once the headers before
+/// it are seen to follow our chain: another channel of the same name may have had the same consenters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Shown {
     block: Tip,
-    /// Whether malicious nodes alone could have signed neither this block nor a config block before it.
+    /// Whether the signatures alone prove this block: BlockValidation was too strict for malicious nodes to have signed
+    /// it, or a config block before it, by themselves.
     is_proof: bool,
 }
 
-/// The blocks of moves that the members have shown in one search.
+/// The config blocks by which, according to each member that has answered, the channel has moved to another group.
 #[derive(Debug, Default)]
 pub struct Testimony(Vec<(ReplicaId, Tip)>);
 
@@ -89,7 +92,7 @@ impl MoveVerifier {
         Self { config, is_proof: true }
     }
 
-    /// Takes the next config block, and returns it if it moves the channel.
+    /// Verifies the next config block, and returns it if it moves the channel to another group.
     ///
     /// # Errors
     ///
@@ -127,23 +130,25 @@ pub fn consenter_at(consenters: &[Consenter], address: &str) -> Option<u32> {
     there.iter().find(|it| there.len() == 1 || it.address().eq_ignore_ascii_case(address)).map(|it| it.id)
 }
 
-/// Paces the searches for a missed move during one stint. Each search costs a connection to every orderer.
+/// Limits how often a consenter whose group does not work asks whether the channel has moved without it. Each search
+/// costs a connection to every orderer.
 #[derive(Clone, Debug)]
 pub struct Searches {
-    /// When the group was last at work, or the last search began.
+    /// When the group last worked on the channel, or the last search for a missed move began.
     since: Duration,
     pause: Duration,
     first: u64,
 }
 
 impl Searches {
-    /// For a ledger that begins at block `first`.
+    /// Starts the timer for the first search. `first` is the ledger's first unpruned block.
     #[must_use]
     pub const fn new(now: Duration, first: u64) -> Self {
         Self { since: now, pause: PAUSE_MIN, first }
     }
 
-    /// Whether to search now. A fast-forward may have brought the proof, so a search follows it at once.
+    /// Whether to search for a missed move now. A search is due at once when the ledger's `first` block changes,
+    /// because skipping pruned blocks may have brought the proof of a move.
     pub fn is_due(&mut self, now: Duration, is_at_work: bool, first: u64) -> bool {
         if is_at_work {
             *self = Self::new(now, first);

@@ -1,61 +1,63 @@
 //! What a consenter does with a channel whose name may belong to an earlier chain in its group
 //! (docs/internals/membership.md#a-name-is-used-again).
 //!
-//! The earlier chain is closed when all members have voted so. A member votes only while it holds nothing of that chain,
-//! its administrator has joined another one or has removed and joined the same, and every other member reports that it
-//! does not hold the chain either.
+//! The earlier chain is closed when all members have voted so. A member votes only while it holds nothing of that
+//! chain, its administrator has joined another chain or has removed and joined the same one again, and every other
+//! member reports that it does not hold the chain either.
 
 use fabric_proto::block::Tip;
 
 use crate::serving::Presence;
 
-/// What a consenter knows about the name of a channel that it has joined but not yet taken up.
+/// What a consenter knows about earlier chains with the name of a channel that it has joined but does not order yet.
 #[derive(Clone, Copy, Debug)]
 pub struct NameEvidence {
     /// The block after which the group is to order the chain that is joined here.
     pub opening: Tip,
-    /// Whether the ledger ends with the block `opening`.
+    /// Whether the ledger has no block beyond the one after which the group is to begin ordering.
     pub is_fresh: bool,
-    /// Has the group's state turned this chain down since the name got its present base?
+    /// Whether the group's replicated state has refused this chain, and has closed no chain of the name since.
     pub is_refused: bool,
-    /// Has this node seen a chain of the name leave the group, and never the one that is joined here?
+    /// Whether this node has seen another chain of this name leave the group, while the chain that is joined here has
+    /// never left one.
     pub has_seen_other_leave: bool,
-    /// The chain that the group's state has under the name.
+    /// The chain that the group's replicated state has under this channel name, if any.
     pub occupant: Option<Occupant>,
     /// Whether the other members report a chain of this name.
     pub holders: Holders,
-    /// Has the group reached the level that closes chains, or does every member that is heard consent to it?
+    /// Whether the group can close an old chain so that its name can be used again: it runs a level (rule version) that
+    /// allows this, or every member in contact consents to that level.
     pub may_close: bool,
 }
 
-/// A chain in the state of a group.
+/// The chain that holds a channel name in a group's replicated state.
 #[derive(Clone, Copy, Debug)]
 pub struct Occupant {
-    /// The block after which the group began to order it.
+    /// The block after which the group began to order this chain.
     pub opened_at: Tip,
     /// Whether the group has ordered a block of the chain.
     pub has_blocks: bool,
-    /// Whether the chain has moved to another group. If so, nodes that this node does not hear may hold it.
+    /// Whether the chain has moved to another group. If so, nodes outside this group may still hold it.
     pub is_moved: bool,
 }
 
-/// Whether another member holds a chain of the name.
+/// Whether another member of the group holds a chain with a given channel name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Holders {
-    /// All other members report that they hold no such chain.
+    /// All other members report that they hold no chain with this name.
     Nobody,
-    /// No reporting member holds such a chain, but some members are away.
+    /// No member reports a chain with this name, but some are unreachable or have just started.
     Unknown,
-    /// A member holds such a chain.
+    /// Another member reports that it holds a chain with this name.
     Somebody,
 }
 
-/// What the consenter does next.
+/// What a consenter does next with a joined channel whose name may belong to an earlier chain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Next {
-    /// Take the channel up. The group's state then says whether it is the same chain.
+    /// Begin to order the channel. The group's replicated state then accepts or refuses the chain.
     TakeUp,
-    /// Wait for the reports of the other members.
+    /// Wait until the other members have reported whether they hold the earlier chain.
     Wait,
     /// Vote to close the earlier chain, and wait for the others to do so.
     Close,
@@ -68,7 +70,8 @@ impl Holders {
     pub fn among(others: impl IntoIterator<Item = Presence>, channel: &fabric_proto::ChannelId) -> Self {
         let of = |presence| match presence {
             Presence::Reporting(report) if report.channels.contains(channel) => Self::Somebody,
-            // A node that has just started has not looked at its channels yet.
+            // A report without a signing identity comes from a node that has just started and has not loaded its
+            // channels. So it does not show that the node lacks the channel.
             Presence::Reporting(report) if !report.signer.is_empty() => Self::Nobody,
             Presence::Reporting(_) | Presence::Away(_) => Self::Unknown,
         };
@@ -82,7 +85,8 @@ impl NameEvidence {
         let otherwise = if self.is_refused { Next::Refuse } else { Next::TakeUp };
         let Some(occupant) = self.occupant.filter(|_| self.may_close && self.is_fresh) else { return otherwise };
         let is_same = occupant.opened_at == self.opening;
-        // A chain that was taken over from Fabric's orderers opened at a later block.
+        // The group's chain may be ours although it was opened at a later block, as after a takeover from Fabric's
+        // orderers. Only a refusal, or having seen another chain leave, shows that it is not.
         let is_other = self.is_refused || self.has_seen_other_leave;
         let may_be_same = is_same || !is_other && occupant.opened_at.number > self.opening.number;
         if may_be_same && occupant.is_moved || is_same && (self.is_refused || !occupant.has_blocks) {

@@ -1,4 +1,4 @@
-//! What a node remembers of groups and names for good, whatever becomes of its journals and ledgers.
+//! The notes: what a node records for good about groups and channel names, even if its journals and ledgers are lost.
 //!
 //! The notes are lines of text:
 //!
@@ -21,7 +21,7 @@ use mod_smart::{GroupId, View, Voters};
 pub use self::left::{DepartureKind, Genesis, Left};
 pub use self::mark::Mark;
 
-/// The notes of one node.
+/// A node's permanent records: which groups have made a decision, and which channel names were removed or used again.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Notes {
     begun: BTreeSet<GroupId>,
@@ -29,25 +29,27 @@ pub struct Notes {
     removed: BTreeSet<ChannelId>,
 }
 
-/// One change to a node's notes.
+/// One change to the permanent records that a node keeps about groups and channel names.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Note {
-    /// The group has made a decision.
+    /// The group has made a decision, so it must never begin again from an empty state.
     Begun(GroupId),
-    /// The channel is taken up in the group while its name has the given base there.
+    /// This node has begun to order the channel in the group while its name had this base: the offset on config
+    /// sequences that tells chains of one name apart.
     Base(GroupId, ChannelId, u64),
     /// The administrator removes the channel.
     Removed(ChannelId),
-    /// The channel is ordered or followed again.
+    /// The channel is ordered or followed again, which cancels the record of its removal.
     TakenUp(ChannelId),
 }
 
 impl Notes {
-    /// Parses the notes, and also returns the unreadable lines. A lost note costs only the protection that it gave.
+    /// Parses the node's file of notes, and also returns the unreadable lines. Those are no error: a lost note costs
+    /// only the protection that it gave.
     #[must_use]
     pub fn parse(text: &str) -> (Self, Vec<&str>) {
         let (mut notes, mut damaged) = (Self::default(), Vec::new());
-        // 0.3.0 also noted the level of a recovered channel. Such a line is no damage.
+        // Skip the `level` lines in which release 0.3.0 recorded the level of a recovered channel. They are no damage.
         for line in text.lines().filter(|line| !line.starts_with("level ")) {
             match Note::parse(line) {
                 Some(note) => notes.add(note),
@@ -84,27 +86,30 @@ impl Notes {
         self.begun.contains(&group)
     }
 
-    /// The lowest base that the chain of this name can have in the group.
+    /// The lowest base that the chain joined under this name can have in `group`, or 0. A name's base is an offset on
+    /// config sequences, which rises each time the group closes a chain of that name.
     #[must_use]
     pub fn base(&self, group: GroupId, channel: &ChannelId) -> u64 {
         self.bases.get(&(group, channel.clone())).copied().unwrap_or(0)
     }
 
-    /// Was the channel removed here, and not taken up since?
+    /// Whether the channel was removed from this node, and has not been ordered or followed since.
     #[must_use]
     pub fn is_removed(&self, channel: &ChannelId) -> bool {
         self.removed.contains(channel)
     }
 
-    /// Whether a start may join block `number` merely because the settings name it. If the group `may_close` chains,
-    /// joining a genesis block after a removal gives the old chain up, which only an administrator may ask for.
+    /// Whether a starting node may join a channel with block `number` merely because its settings name that block. If
+    /// the group `may_close` old chains, joining a genesis block after a removal gives the old chain up, which only an
+    /// administrator may ask for.
     #[must_use]
     pub fn may_join_unasked(&self, channel: &ChannelId, number: u64, may_close: bool) -> bool {
         number > 0 || !may_close || !self.is_removed(channel)
     }
 
-    /// Tells a starting replica whether its group may still be founded, and by whom. A group that has begun is never
-    /// founded again, not even by a lone member, because peers have its chains.
+    /// Tells a starting replica whether its group may still be founded, that is begin from an empty state, and by which
+    /// members. A group that has made a decision is never founded again, not even by a lone member, because peers have
+    /// its chains.
     #[must_use]
     pub fn founding(&self, view: &View, founders: Option<Voters>) -> Founding {
         match founders {

@@ -1,19 +1,21 @@
-//! How far a ledger may be pruned, and when it looks for a later start (docs/internals/pruning.md).
+//! Decides how far a ledger may be pruned, and when it may skip blocks that others have pruned
+//! (docs/internals/pruning.md).
 
 use mod_smart::GroupId;
 
 use crate::notes::Mark;
 
-/// What depends on the old blocks of a channel.
+/// The facts about a channel that limit which of its old blocks may be pruned.
 #[derive(Clone, Copy, Debug)]
 pub struct Needs {
-    /// Does the ledger lack the block that was joined?
+    /// Whether the ledger has not reached the join block yet.
     pub is_onboarding: bool,
-    /// What became of a chain of Fabric's orderers.
+    /// How far the takeover of this channel from a stock orderer has come. `None` if there was none.
     pub mark: Option<Mark>,
     /// The number of certified blocks.
     pub certified: u64,
-    /// The oldest former group that is passing envelopes of the channel on, with its last block.
+    /// The oldest group that the channel has left and that still resubmits its envelopes to the successor, with the
+    /// number of the last block that this group has ordered.
     pub passing_on: Option<(GroupId, u64)>,
 }
 
@@ -21,14 +23,15 @@ pub struct Needs {
 /// group would remember there to detect duplicates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Limit {
-    /// Keep all blocks, because the chain is not verified yet.
+    /// Keep all blocks, because the chain is not verified until it reaches the join block.
     Onboarding,
-    /// Keep all blocks, because the other members may ask for them during the takeover.
+    /// Keep all blocks, because the other members may ask for them during the takeover from the stock orderers.
     Takeover,
-    /// Keep this block's window and all later blocks. The former group searches them for envelopes that are already
-    /// ordered.
+    /// Keep this block, the earlier ones that duplicate detection covers there, and all later blocks. The group that
+    /// the channel has left searches them, so that it resubmits no envelope that is already ordered.
     Backlog(GroupId, u64),
-    /// Keep this block's window, which a move needs, and all later blocks.
+    /// Keep this block, all later ones, and the earlier ones from which a new group would learn the recent envelopes to
+    /// detect duplicates.
     Newest(u64),
 }
 
@@ -48,9 +51,9 @@ impl Needs {
 /// What a consenter's ledger waits for.
 #[derive(Clone, Copy, Debug)]
 pub enum Lack {
-    /// Blocks that the consenter's group has made.
+    /// The ledger lacks blocks that the consenter's group has made.
     Blocks {
-        /// Whether no member has sent the next block, and one has said that it lacks it.
+        /// Whether no member has sent the next block, and at least one has said that it lacks that block.
         is_starved: bool,
     },
     /// The certificate of a stored block.
@@ -60,15 +63,15 @@ pub enum Lack {
 }
 
 impl Lack {
-    /// Whether to ask if the others have pruned the next block. A group that does not work on the channel here may have
-    /// ended long ago, and only a later start can show that.
+    /// Whether to ask if the other orderers have pruned the next block. A group that does not work on the channel here
+    /// may have ended long ago, and only the later first block of their ledgers can show that.
     #[must_use]
     pub const fn may_be_pruned(self, is_group_at_work: bool) -> bool {
         !is_group_at_work || self.was_asked_for(true)
     }
 
-    /// Whether the members have had their chance to send what is missing. Until then, the ledger does not fast-forward
-    /// while any member still has the block.
+    /// Whether the members have had their chance to send the missing block or certificate. Until then, the ledger does
+    /// not skip ahead while any member still has the block.
     #[must_use]
     pub const fn was_asked_for(self, has_quorum: bool) -> bool {
         matches!((self, has_quorum), (Self::Blocks { is_starved: true }, _) | (Self::Certificate, true))

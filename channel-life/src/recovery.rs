@@ -1,6 +1,6 @@
 //! What a node gives up in a disaster recovery, and when it may (docs/internals/disaster-recovery.md).
 //!
-//! The node is stopped during a recovery, so its `Life` learns the outcome from the notes, at the next start.
+//! The node is stopped during a recovery, so it learns the outcome from its notes on disk, at the next start.
 
 mod progress;
 
@@ -14,36 +14,41 @@ pub use self::progress::{Awaited, Progress, Step, next_step};
 use crate::notes::{DepartureKind, Genesis, Left};
 use crate::serving::Reason;
 
-/// The groups that one channel's recovery ends: every group under which a proposed block was made.
+/// The groups that a disaster recovery of one channel ends for good: every group under which a block of the proposal
+/// was made.
 #[derive(Clone, Debug)]
 pub struct Fence {
     genesis: Genesis,
-    /// Each group's id, and the id of its members under plain settings. The last entry belongs to the recovery block.
+    /// Each ended group's id, and its id under the baseline settings `PLAIN`. The last entry is the group under which
+    /// the recovery block was made.
     groups: Vec<(GroupId, GroupId)>,
 }
 
 impl Fence {
     /// `groups` has the group of each proposed block, and last the group that the recovery leads to, which is not
-    /// fenced. Each entry is a group's id and its id under plain settings.
+    /// fenced. Each entry is a group's id and its id under the baseline settings `PLAIN`.
     pub fn new(genesis: Genesis, groups: impl IntoIterator<Item = (GroupId, GroupId)>) -> Self {
         let mut groups: Vec<_> = groups.into_iter().collect();
         groups.pop();
         Self { genesis, groups }
     }
 
-    /// The ids to note as fenced before a signature leaves the node. They stay valid if the node's settings change.
+    /// The group ids that a node must record as given up before it signs the recovery block. They stay valid if the
+    /// node's settings change.
     pub fn members(&self) -> impl Iterator<Item = GroupId> {
         self.groups.iter().map(|(_, members)| *members)
     }
 
-    /// Notes the groups as ended in `left` too, because earlier releases know only that note.
+    /// Also records the given-up groups as ended in `left`, the list of groups that the channel has left, because
+    /// earlier releases read only that list.
     pub fn add_to(&self, left: &mut Left) {
         for (group, _) in &self.groups {
             left.add(self.genesis, *group, DepartureKind::Ended);
         }
     }
 
-    /// Whether the notes show that the chain went on beyond the proposal. The node's own fence is no such evidence.
+    /// Whether this node's records show that the channel has already left the group that the recovery would end. A
+    /// record that the node made by giving the group up itself is no such evidence.
     #[must_use]
     pub fn has_seen_move(&self, left: &Left, fenced: &BTreeSet<GroupId>) -> bool {
         self.groups.last().is_some_and(|(group, members)| {
@@ -54,7 +59,7 @@ impl Fence {
 }
 
 /// Whether the `running` members and this node could form a quorum, in which case the group needs no recovery. `f`
-/// Byzantine members cannot fake that.
+/// Byzantine members cannot fake such a quorum.
 #[must_use]
 pub fn may_be_alive(view: &View, running: Voters, me: Option<ReplicaId>) -> bool {
     !running.is_empty() && view.is_quorum(running.iter().chain(me).collect())
@@ -70,18 +75,18 @@ pub fn may_be_restored(view: &View, running: Voters, me: ReplicaId) -> bool {
 /// What an orderer's answer to a Broadcast shows about who votes in a channel's group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Testimony {
-    /// The orderer serves the channel, or runs a release that never says otherwise.
+    /// The orderer serves the channel, or runs a release that does not report problems with voting.
     NoComplaint,
-    /// The orderer itself does not vote.
+    /// The orderer says that it does not vote in the channel's group.
     DoesNotVote,
     /// The orderer says that the voting members are no quorum.
     TooFewVote,
-    /// The orderer does not answer, or has another obstacle.
+    /// The orderer does not answer, or refuses for a reason that has nothing to do with voting.
     Unclear,
 }
 
 impl Testimony {
-    /// Classifies the text with which an orderer refuses a valid envelope, by the code in it.
+    /// Classifies the text with which an orderer refuses a valid envelope, by the `[label]` at its start.
     #[must_use]
     pub fn of_refusal(text: &str) -> Self {
         match Reason::of_coded(text) {
@@ -93,8 +98,9 @@ impl Testimony {
 }
 
 /// Whether the group needs the journal of the stopped member `me`, although a quorum of others is `running`. A member
-/// that complains only removes itself from that quorum, as it could by not running. Answers from endpoints of no known
-/// member count only in the comparison of complaints with non-complaints.
+/// that says that it or too many others do not vote only removes itself from that quorum, as it could by not running.
+/// The journal is also needed if more answers say that too few vote than report no problem. Only there do endpoints of
+/// no known member count.
 #[must_use]
 pub fn needs_journal(view: &View, running: Voters, me: ReplicaId, heard: &[(Option<ReplicaId>, Testimony)]) -> bool {
     let complains =
@@ -104,7 +110,7 @@ pub fn needs_journal(view: &View, running: Voters, me: ReplicaId, heard: &[(Opti
         || count(Testimony::TooFewVote) > count(Testimony::NoComplaint)
 }
 
-/// How many members must start for the group to begin, even if they are those with the least weight.
+/// How many members must start for a new group to begin, even if they are those with the least voting weight.
 #[must_use]
 pub fn founders(view: &View) -> usize {
     let lightest = by_weight(view);
@@ -113,20 +119,21 @@ pub fn founders(view: &View) -> usize {
         .unwrap_or(view.n())
 }
 
-/// Whether every quorum of `old`, which can sign the recovery block, is enough to found `new` with the same consenters.
+/// Whether every quorum of the group `old`, which can sign the recovery block, is enough to begin the group `new` with
+/// the same consenters.
 #[must_use]
 pub fn any_quorum_founds(old: &View, new: &View) -> bool {
     !old.is_quorum(by_weight(old).into_iter().rev().take(founders(new) - 1).collect())
 }
 
-/// The members, the lightest first.
+/// The members in ascending order of voting weight.
 fn by_weight(view: &View) -> Vec<ReplicaId> {
     let mut members: Vec<ReplicaId> = view.replicas().collect();
     members.sort_by_key(|member| view.weight(*member));
     members
 }
 
-/// Whether this is a config block that was signed in a recovery.
+/// Whether this is a config block that was signed in a disaster recovery, and not ordered by consensus.
 #[must_use]
 pub fn is_by_recovery(block: &Block) -> bool {
     let signed = block.metadata.as_ref().and_then(|metadata| parse_signatures_slot(metadata).ok());

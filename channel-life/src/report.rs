@@ -1,8 +1,8 @@
 //! What a node tells the other members, and its frontends, about the work that it can do.
 //!
 //! Both reports are control messages (docs/internals/protocol.md#control-messages): earlier releases ignore them, and
-//! bytes behind the known fields are ignored here. Nothing proves them, so they decide only what a node says about
-//! itself, and never a vote.
+//! bytes behind the known fields are ignored here. Nothing proves them, so they affect only the status that a node
+//! shows, and never a vote.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,10 +28,12 @@ pub struct MemberReport {
     pub client_key: Bytes,
     /// The channels whose next block the sender would sign.
     pub channels: BTreeSet<ChannelId>,
-    /// The [samples](forks::samples) of the sender's chains.
+    /// For each channel, some of the sender's block numbers with their header hashes, its newest block first. The
+    /// others compare these [samples](forks::samples) to detect a fork.
     pub samples: BTreeMap<ChannelId, Vec<Tip>>,
-    /// Those of `channels` that the sender does not serve. This must never keep another member from serving, or members
-    /// would wait for each other. It only means that the others need not keep up with the sender's blocks.
+    /// The channels whose blocks the sender signs but whose clients it does not serve. This must never keep another
+    /// member from serving, or members would wait for each other. It only means that the others need not keep up with
+    /// the sender's blocks.
     pub unserved: BTreeSet<ChannelId>,
     /// The members that the sender has no link with.
     pub unlinked: BTreeSet<ReplicaId>,
@@ -44,13 +46,13 @@ pub struct FrontendReport {
     pub signer: Bytes,
     /// The public key of the node's TLS client certificate; empty if it does not say.
     pub client_key: Bytes,
-    /// The open channels that the node does not serve.
+    /// The channels that are open at the node, but for which it does not accept envelopes.
     pub unserved: BTreeSet<ChannelId>,
     /// For each channel whose name has been used before: the hash of the node's genesis block, and the offset that
     /// requests must add to their config sequence.
     pub bases: BTreeMap<ChannelId, (Genesis, u64)>,
-    /// The node's newest block of each channel, also of one that has left the group. A channel whose ledger the node is
-    /// still fetching is in `unserved` instead.
+    /// The node's newest block of each channel, also of a channel that has left the group. A channel whose ledger the
+    /// node is still fetching is in `unserved` instead.
     pub tips: BTreeMap<ChannelId, Tip>,
 }
 
@@ -82,7 +84,8 @@ impl MemberReport {
         let (votes, delivered) = (reader.bool()?, InstanceId(reader.u64()?));
         let ([signer, client_key], channels) = read(&mut reader)?;
         let of_channel = |reader: &mut Reader| Ok((reader.bytes()?, reader.list(SAMPLES_MAX, 8 + 32, read_tip)?));
-        // Some builds send no samples. Treating their reports as malformed would close the link.
+        // Accept a report that ends before the block hashes, as some builds send it. Treating it as malformed would
+        // close the link.
         let samples = if reader.left() == 0 { Vec::new() } else { reader.list(CHANNELS_MAX, 4 + 4, of_channel)? };
         let samples = samples.into_iter().filter_map(|(name, it)| Some((channel_named(&name)?, it))).collect();
         let (mut unserved, mut unlinked) = Default::default();
@@ -147,7 +150,8 @@ pub fn is_unserved(view: &View, serves: impl Iterator<Item = (ReplicaId, bool)>)
     !refusing.is_empty() && !view.can_acknowledge(serving.into_iter().map(|(replica, _)| replica).collect())
 }
 
-/// Leaves out what exceeds a bound, because a malformed control message would close the link.
+/// Encodes the sender's identity, TLS client key and channel names. Leaves out whatever exceeds a size limit, because a
+/// malformed control message would close the link.
 fn write(writer: &mut Writer, credentials: [&[u8]; 2], channels: &BTreeSet<ChannelId>) {
     for credential in credentials {
         writer.bytes(if credential.len() > CREDENTIAL_BYTES_MAX { &[] } else { credential });
@@ -182,14 +186,15 @@ fn read_names(reader: &mut Reader) -> Result<BTreeSet<ChannelId>, CodecError> {
     Ok(reader.list(CHANNELS_MAX, 4, Reader::bytes)?.iter().filter_map(|name| channel_named(name)).collect())
 }
 
-/// `None` for a name that is invalid in this release. Such a name is skipped, because a later release may allow it.
+/// Parses a channel name in a report. `None` for a name that is invalid in this release, which is skipped because a
+/// later release may allow it.
 fn channel_named(name: &[u8]) -> Option<ChannelId> {
     ChannelId::new(str::from_utf8(name).ok()?).ok()
 }
 
 const CREDENTIAL_BYTES_MAX: usize = 64 << 10;
 
-/// The most channels that a report lists. A process serves fewer.
+/// The most channels that a report lists. This is more than a process can serve.
 const CHANNELS_MAX: usize = 4096;
 
 #[cfg(test)]

@@ -1,7 +1,8 @@
 //! What becomes of the envelopes that a group orders after their channel has moved.
 //!
 //! These envelopes were acknowledged, so every member that moves along resubmits them to the new group, which drops
-//! duplicates as far as it remembers (docs/internals/membership.md#succession). A backlog waits as long as that takes.
+//! duplicates as far as it remembers (docs/internals/membership.md#succession). These envelopes, the old group's
+//! backlog, are kept for as long as that takes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -16,18 +17,19 @@ use crate::serving::Presence;
 #[derive(Debug)]
 pub struct Destinations<D> {
     here: BTreeMap<ChannelId, (GroupId, D)>,
-    /// Channels that have moved to groups without this node. A channel in neither collection may be ordered here soon.
+    /// The channels that have moved to groups without this node. A channel that is neither listed here nor ordered by
+    /// this node may be ordered here soon.
     elsewhere: BTreeSet<ChannelId>,
 }
 
-/// Where the backlog of a group goes.
+/// Where to resubmit the envelopes that a group has ordered after their channel left it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Onward<D> {
     /// The new group is not known yet, so the envelopes wait.
     Unknown,
     /// This node is not in the new group, whose members resubmit the envelopes.
     Nowhere,
-    /// To another group of this node.
+    /// Resubmit the envelopes to this destination in another group of this node.
     To(D),
 }
 
@@ -71,29 +73,29 @@ impl<D> Destinations<D> {
 }
 
 /// What a consenter that was removed from a channel knows of the group that it has left. The members that stay may need
-/// its signature on the last block, and its votes to order the backlog.
+/// its signature on the last block, and its votes to order the envelopes that are still pending there.
 #[derive(Clone, Copy, Debug)]
 pub struct Leaver<'a> {
     pub channel: &'a ChannelId,
     /// The group that this node has left.
     pub view: &'a View,
-    /// What is heard of the other members of that group.
+    /// The latest report of each other member of the group that this node has left, or that the member is away.
     pub others: &'a [(ReplicaId, Presence)],
     /// The number of the block that removed this node.
     pub last: u64,
     /// The number of blocks in the ledger here.
     pub height: u64,
-    /// The last instance that this node has delivered. `None` while the group orders other channels, which keep this
-    /// node a member.
+    /// The last consensus instance that this node has delivered in the old group. `None` while the group orders other
+    /// channels, which keep this node a member.
     pub delivered: Option<InstanceId>,
 }
 
 impl Leaver<'_> {
-    /// The members that have not shown that they go on without this node. Empty once `f + 1` have, one of which is
-    /// correct and passes the backlog on.
+    /// The members that have not shown that they go on without this removed node. Empty once `f + 1` have shown it,
+    /// because one of those is correct and resubmits the remaining envelopes to the new group.
     #[must_use]
     pub fn awaited(&self) -> Voters {
-        // A later block shows that the new group works.
+        // A block after the one that removed this node shows that the new group works.
         let has_gone_on = self.height > self.last + 1;
         let is_done = |presence: &Presence| match presence {
             Presence::Away(_) => has_gone_on,
@@ -101,7 +103,8 @@ impl Leaver<'_> {
                 let (signs, tip) = (report.channels.contains(self.channel), report.samples_of(self.channel).first());
                 let has_last = tip.is_some_and(|tip| tip.number >= self.last);
                 let serves = signs && has_last && !report.unserved.contains(self.channel);
-                // The member has removed the channel, or has left it too.
+                // A member that votes but reports nothing of the channel has removed it, or has left it too, and so
+                // does not need this node.
                 let lacks_channel = report.votes && !signs && tip.is_none();
                 (has_gone_on || serves || lacks_channel) && self.delivered.is_none_or(|ours| report.delivered >= ours)
             }
@@ -112,19 +115,19 @@ impl Leaver<'_> {
     }
 }
 
-/// How long resubmission is tried from memory before the envelopes are spooled to disk. Meanwhile they hold back the
-/// checkpoints of their group, which orders other channels too. Zero if earlier envelopes of the channel are spooled,
-/// because these would fail as well.
+/// How long envelopes are resubmitted to the channel's new group from memory, before they are written to disk.
+/// Meanwhile they hold back the checkpoints of the old group, which orders other channels too. Zero if earlier
+/// envelopes of the channel are on disk already, because these would fail as well.
 #[must_use]
 pub const fn time_in_memory(usual: Duration, has_spooled: bool) -> Duration {
     if has_spooled { Duration::ZERO } else { usual }
 }
 
-/// A search of the chain for backlog envelopes that are already ordered. A node that was away or has restarted
-/// resubmits long after the others.
+/// Searches the chain for envelopes that are to be resubmitted after a move, but are already ordered. A node that was
+/// away or has restarted resubmits long after the others, when the new group no longer detects the duplicates.
 #[derive(Clone, Copy, Debug)]
 pub struct Search {
-    /// The block with which the channel left the group.
+    /// The number of the config block with which the channel left the old group.
     pub last: u64,
     /// The height of the ledger.
     pub height: u64,
@@ -134,8 +137,8 @@ pub struct Search {
     pub memory: usize,
 }
 
-/// What the searches around one move have read, so that no block is read twice. It holds the digests of at most five
-/// times what a group remembers, and of two more blocks.
+/// The digests of the envelopes in the blocks around one move, cached so that searches for duplicates read no block
+/// twice. It holds at most five times as many as a group remembers, plus those of two blocks.
 #[derive(Debug, Default)]
 pub struct Seen {
     digests: BTreeSet<[u8; 32]>,
@@ -143,7 +146,7 @@ pub struct Seen {
     before: Progress,
 }
 
-/// How much has been read in one direction.
+/// How many blocks and envelopes the search for duplicates has read on one side of the move.
 #[derive(Debug, Default)]
 struct Progress {
     blocks: usize,
@@ -151,9 +154,9 @@ struct Progress {
 }
 
 impl Search {
-    /// Whether the former group still accepts envelopes of the channel. A later envelope would enter the chain beyond
-    /// the searched blocks, and so be resubmitted after every start. Or those blocks are pruned, and a start would
-    /// drop the envelope.
+    /// Whether the group that the channel has left may still accept its envelopes. This ends once the chain has grown
+    /// too far. A later envelope would enter the chain beyond the blocks that are searched for duplicates, and so be
+    /// resubmitted after every start. Or those blocks are pruned, and a start would drop the envelope.
     #[must_use]
     pub const fn covers_new_envelopes(self) -> bool {
         self.height.saturating_sub(self.last + 1).saturating_mul(self.per_block) <= self.memory as u64
@@ -185,7 +188,8 @@ impl Search {
             Ok(())
         };
         look(&mut (last + 1..height), after, MEMORIES_AFTER_A_MOVE * memory)?;
-        // Each envelope ordered since the move has displaced an earlier one from the new group's memory of duplicates.
+        // Search the blocks before the move too if many have followed it. Each envelope ordered since the move has
+        // displaced an earlier one from the new group's memory of duplicates.
         if height.saturating_sub(last).saturating_mul(per_block) > memory as u64 / 2 {
             look(&mut (1..=last).rev(), before, memory)?;
         }
@@ -194,7 +198,8 @@ impl Search {
     }
 }
 
-/// The search after a move ends at this multiple of the envelopes that a group remembers. Resubmissions come early.
+/// The search for already ordered envelopes after a move stops at this multiple of the envelopes that a group
+/// remembers. That suffices because the other members resubmit soon after the move.
 const MEMORIES_AFTER_A_MOVE: usize = 4;
 
 #[cfg(test)]

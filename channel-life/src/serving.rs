@@ -4,7 +4,7 @@
 //!
 //! 1. It votes in the channel's present group, and has caught up with it.
 //! 2. The linked members that vote are a quorum, and those that sign blocks of its own chain can certify one.
-//! 3. Nothing is overdue.
+//! 3. No request, block or certificate has waited longer than [`OVERDUE`].
 //! 4. Its own frontend, if it has one, has sessions with enough members to acknowledge an envelope.
 //!
 //! Condition 2 rests on what members [report](crate::report). False reports by `f` members cannot take a working
@@ -13,7 +13,7 @@
 //!
 //! The module `relay` has the conditions for a process without a vote.
 //!
-//! Every signal that a node gives about a channel is a view of the [`Verdict`]. No vote depends on it.
+//! Every signal that a node gives about a channel is derived from the [`Verdict`]. No vote depends on it.
 
 mod consenter;
 mod evidence;
@@ -47,15 +47,17 @@ pub use self::reason::Reason;
 use self::relay::RelayProgress;
 pub use self::verdict::{Obstacle, Verdict};
 
-/// How long anything may take before it is overdue. Several leader changes fit into this time. Together with the
-/// interval between two verdicts it stays below the 15 s that the manual promises.
+/// How long a request, block or certificate may wait before the node stops serving the channel. Several leader changes
+/// fit into this time. Together with the interval between two checks it stays below the 15 s that the manual promises.
 pub const OVERDUE: Duration = Duration::from_secs(14);
 
-/// An obstacle that lasts less than this is a normal step in opening a channel, and frontends are not warned of it.
+/// Frontends are told that this node does not serve a channel only once the cause has lasted this long. A shorter one
+/// is a normal step in opening a channel.
 const WARN_FRONTENDS_AFTER: Duration = Duration::from_millis(500);
 
-/// How long readers wait at a lagging node before they are sent away, if the channel sets no limit. A peer that
-/// compares orderers has left by then, but one with `deliveryclient.policy: simple` would stay for ever.
+/// How long Deliver clients wait at a lagging node before they are sent to another orderer, if the channel sets no
+/// limit. A peer that compares orderers has left by then, but one with `deliveryclient.policy: simple` would stay for
+/// ever.
 const LATE_READERS_WAIT_MAX: Duration = Duration::from_secs(30);
 
 /// Decides repeatedly whether this node serves one channel, from the channel's join to its removal.
@@ -68,16 +70,16 @@ pub struct Judge {
     others: OtherMembers,
     need: Option<Need>,
     relay_progress: RelayProgress,
-    /// How far a follower is behind its sources.
+    /// Tracks whether this node, as a follower, keeps up with the newest block that the orderers report.
     lag: Lag,
     group: Option<GroupId>,
-    /// When the move began that clients are waiting for.
+    /// When the channel began to move to another group, while clients' envelopes are waiting for that move.
     moving_since: Option<Duration>,
     height: u64,
     advanced_at: Duration,
-    /// When the verdict's reason last changed.
+    /// When the reason for not serving the channel last changed.
     reason_since: Duration,
-    /// Since when the channel has accepted no envelope of any kind.
+    /// Since when the node has accepted neither envelopes nor config updates for the channel.
     unserved_since: Option<Duration>,
     warns_frontends: bool,
     has_other_chain: bool,
@@ -87,7 +89,7 @@ pub struct Judge {
 }
 
 impl Judge {
-    /// For a channel that is joined now.
+    /// Starts tracking a channel that the administrator has just joined.
     #[must_use]
     pub fn joined(now: Duration) -> Self {
         Self {
@@ -112,20 +114,20 @@ impl Judge {
         }
     }
 
-    /// For a channel that the node finds on its disk at its start.
+    /// Starts tracking a channel that the node finds on its disk at its start.
     #[must_use]
     pub fn resumed(now: Duration) -> Self {
         Self { is_returning: true, ..Self::joined(now) }
     }
 
-    /// The last verdict.
+    /// Whether the node serves the channel, and if not why, as last decided.
     #[must_use]
     pub const fn verdict(&self) -> &Verdict {
         &self.verdict
     }
 
-    /// Updates and returns the verdict. `now` is from any monotonic clock. Call this several times a second, or overdue
-    /// work goes unnoticed.
+    /// Decides from `evidence` whether the node serves the channel, and returns that verdict. `now` is from any
+    /// monotonic clock. Call this several times a second, or overdue work goes unnoticed.
     pub fn judge(&mut self, now: Duration, evidence: &Evidence<'_>) -> &Verdict {
         if std::mem::replace(&mut self.height, evidence.height) != evidence.height {
             (self.advanced_at, self.has_other_chain) = (now, false);
@@ -162,12 +164,13 @@ impl Judge {
         &self.verdict
     }
 
-    /// Looks for peers that are ahead of this node or need pruned blocks. `requests` are those since the last call, and
-    /// `evidence` is that of the last verdict, which must be newer than the requests. Returns new findings as log
-    /// lines.
+    /// Looks for peers that are ahead of this node or need pruned blocks. `requests` are the peers' Deliver requests
+    /// since the last call, and `evidence` is that of the last verdict, which must be newer than the requests. Returns
+    /// new findings as log lines.
     pub fn look_at_peers(&mut self, now: Duration, evidence: &Evidence<'_>, requests: Vec<PeerRequest>) -> Vec<String> {
         let (is_alone, height) = match &evidence.role {
-            // A standalone frontend may serve a block before it is certified here.
+            // Compare peers with the blocks that this node has cut or stored, and not only the certified ones. A
+            // standalone frontend may deliver a block before it is certified here.
             Role::Consenter(it) => {
                 (it.group.is_some_and(|group| group.view.n() == 1), it.heights.cut.max(it.heights.stored))
             }
@@ -217,8 +220,9 @@ impl Judge {
         self.has_served
     }
 
-    /// How long readers have waited here for blocks that another orderer may have. `None` after a lost quorum, for
-    /// which the frontend follows Fabric's own rule, and for blocked requests, which do not stop blocks.
+    /// How long Deliver clients have waited here for blocks that another orderer may have. `None` while the channel is
+    /// served. Also `None` after a lost quorum, for which the frontend follows Fabric's own rule, and while the members
+    /// merely ignore this frontend's requests, which does not stop blocks.
     #[must_use]
     pub fn keeps_readers_waiting_for(&self, now: Duration) -> Option<Duration> {
         let is_left_out = matches!(self.verdict.reason(), Some(Reason::NoQuorum | Reason::Blocked));
@@ -226,7 +230,7 @@ impl Judge {
         Some(now.saturating_sub(since))
     }
 
-    /// Whether readers that wait for a block are sent to another orderer. `wait_max` is the channel's limit for
+    /// Whether Deliver clients that wait for a block are sent to another orderer. `wait_max` is the channel's limit for
     /// [`Self::keeps_readers_waiting_for`]. Without a limit, readers are sent away only if serving members are ahead,
     /// because a peer that is refused everywhere waits ever longer between its attempts.
     #[must_use]
@@ -236,9 +240,9 @@ impl Judge {
         self.keeps_readers_waiting_for(now).zip(wait_max).is_some_and(|(time, most)| time >= most)
     }
 
-    /// Whether standalone frontends are told that the node does not serve the channel. They hear of an obstacle's end a
-    /// little late, so brief obstacles are not reported. Nor are a pending opening, of which they learn in another way,
-    /// and this node's lack of sessions, since they have their own.
+    /// Whether standalone frontends are told that the node does not serve the channel. They learn of a recovery a
+    /// little late, so brief problems are not reported. Nor is a channel that is not open yet, of which they learn in
+    /// another way, or the embedded frontend's lack of sessions, since they have their own.
     #[must_use]
     pub const fn warns_frontends(&self) -> bool {
         self.warns_frontends
@@ -251,7 +255,8 @@ impl Judge {
         self.has_other_chain
     }
 
-    /// Should a process that relays the channel pull blocks, because the pushed ones do not come or are far behind?
+    /// Whether a process that only relays envelopes should pull blocks, because those that the consenters push do not
+    /// arrive or are far behind.
     #[must_use]
     pub fn wants_blocks(&self, now: Duration) -> bool {
         self.relay_progress.wants_blocks(now)
@@ -290,7 +295,8 @@ impl Judge {
             self.progress.iter_mut().for_each(Progress::on_new_group);
         }
         if self.verdict == Verdict::Serving && has_left || self.verdict.takes_envelopes() && has_arrived {
-            // A relay may learn of a move long after it was made. Its readers have waited since it fell behind.
+            // A process that only relays envelopes may learn of a move long after it was made. Date the move from when
+            // that process fell behind, because its Deliver clients have waited since then.
             let earlier = self
                 .moving_since
                 .or_else(|| self.relay_progress.behind_since())
@@ -326,15 +332,16 @@ impl Judge {
     }
 
     fn is_stuck(&self, now: Duration, reason: Reason) -> bool {
-        // A node that does not vote gets blocks all the same.
+        // A new block normally shows that the node is not stuck, and restarts the grace period. That does not hold for
+        // a node that does not vote, which gets blocks all the same.
         let since =
             if reason == Reason::NotVoting { self.reason_since } else { self.reason_since.max(self.advanced_at) };
         reason.grace_period().is_some_and(|grace_period| now.saturating_sub(since) >= grace_period)
     }
 }
 
-/// A follower's obstacle, if any. A follower is healthy once it has all blocks that its sources had. Until then, a
-/// missing block may make it a consenter.
+/// What keeps a follower from being healthy, if anything. It is healthy once it has all blocks that the orderers have
+/// reported. Until then, a missing block may make it a consenter.
 fn of_follower(follower: &Follower, height: u64, was_well: bool, keeps_up: bool) -> Option<Obstacle> {
     if let Some(fault) = &follower.fault {
         return Some(Obstacle::new(Reason::Identity, fault));
@@ -342,7 +349,8 @@ fn of_follower(follower: &Follower, height: u64, was_well: bool, keeps_up: bool)
     if follower.is_member && follower.is_fenced {
         return Some(Reason::Fenced.into());
     }
-    // A failed write shows that a block is missing earlier than the sources do, which are asked only now and then.
+    // Report a failed block write at once. The orderers are asked for their height only now and then, and would reveal
+    // the missing block later.
     if let Some(obstacle) = Obstacle::unwritable(follower.write_fault.as_deref(), follower.space_fault.as_deref()) {
         return Some(obstacle);
     }
@@ -353,8 +361,8 @@ fn of_follower(follower: &Follower, height: u64, was_well: bool, keeps_up: bool)
         Sources::Refuse => return None,
         Sources::Contradict => Reason::Forked,
         Sources::Have(newest) if height > newest || was_well && keeps_up => return None,
-        // On an idle channel no source has the next block either, so starving counts only if that block is known to
-        // exist.
+        // Report blocks as unavailable only if the orderers have reported a later one. On an idle channel nobody has
+        // the next block either.
         Sources::Have(_) if follower.is_starved => Reason::BlocksUnavailable,
         Sources::Have(_) | Sources::Unasked => Reason::Pulling,
         Sources::Silent if was_well => return None,

@@ -15,7 +15,8 @@ use crate::notes::Mark;
 pub const fn imports(mark: Option<Mark>, is_joined: bool) -> bool {
     match mark {
         None => !is_joined,
-        // As long as nothing was ordered here, the old orderer may have been started once more.
+        // Import again while no group has continued the chain: the stock orderer may have been started once more, and
+        // have added blocks.
         Some(Mark::Asking(_)) => true,
         Some(Mark::Open(_) | Mark::Spent) => false,
     }
@@ -39,25 +40,26 @@ pub fn describe_log(log: impl Display) -> String {
     )
 }
 
-/// A takeover's wait for the other members' newest blocks. It has no timeout, because a silent member may have a block
-/// that peers have committed.
+/// Tracks which members have told this node, during a takeover, how far their stock orderer's chain goes. The wait has
+/// no timeout, because a silent member may have a block that peers have committed.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Wait {
     heard: Voters,
 }
 
 impl Wait {
-    /// The members that must still answer before this node votes for its newest block. `level` holds this node and the
-    /// members that have just shown that they have no later block. `absent` holds those that the operator has given up.
+    /// The members that must still answer before this node votes to continue the chain after its newest block. `level`
+    /// holds this node and the members that have just shown that they have no later block. `absent` holds those that
+    /// the operator has given up.
     pub fn awaited(&mut self, view: &View, level: Voters, absent: Voters) -> Voters {
         self.heard = self.heard.iter().chain(level.iter()).collect();
         view.replicas().filter(|member| !self.heard.contains(*member) && !absent.contains(*member)).collect()
     }
 }
 
-/// Whether a group that has opened a chain after the block `opened` orders our chain, whose span begins after
-/// `founded_at`. A chain that was taken over may have been opened after any later block. `stored` is the hash of our
-/// block with the number of `opened`, if we have it.
+/// Whether a group that has begun to order after the block `opened` orders our chain, which came to that group with the
+/// block `founded_at`. A chain that was taken over from stock orderers may have been opened after any later block.
+/// `stored` is the hash of our block with the number of `opened`, if we have it.
 #[must_use]
 pub fn continues(founded_at: Tip, opened: Tip, stored: Option<[u8; 32]>) -> bool {
     opened == founded_at || opened.number > founded_at.number && stored.is_none_or(|hash| hash == opened.header_hash)

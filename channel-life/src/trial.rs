@@ -1,4 +1,4 @@
-//! The trial, which finds out whether a group can decide before anything depends on it
+//! The trial: a test run that shows whether a group can decide, before a channel depends on it
 //! (docs/internals/membership.md#the-trial).
 //!
 //! ```text
@@ -6,7 +6,7 @@
 //!                  Proposal -->  Outcome      it starts the group, votes, and sees an empty request of its own decided
 //! ```
 //!
-//! A move takes both steps. A join and a restored node take only the first.
+//! A move of a channel to the group takes both steps. A join and a restored node take only the first.
 
 mod messages;
 
@@ -20,7 +20,8 @@ pub use self::messages::{Inquiry, Outcome, Proposal, Standing};
 use crate::guard::{Known, Refusal, check_without, name};
 use crate::incarnation;
 
-/// How long a member waits for the new group to decide. This is enough even if its first two leaders are missing.
+/// How long a member waits for the test decision of a new group, before a channel moves there. This is enough even if
+/// the group's first two leaders are missing.
 pub const TRIAL_TIME: Duration = Duration::from_secs(20);
 
 /// What has come back from a member that was asked about a group.
@@ -33,19 +34,20 @@ pub enum Reply {
     Standing(Standing),
 }
 
-/// What a node knows, without asking others, of the group in which a chain begins.
+/// What a node that joins a genesis block knows, without asking others, of the group that is to order the new channel.
 #[derive(Clone, Copy, Debug)]
 pub struct FirstGroup {
-    /// This node's own state in the group.
+    /// Whether this node knows of a decision of the group, and whether it votes there.
     pub ours: Standing,
-    /// Whether this node has given the group up in a recovery.
+    /// Whether this node has barred itself from the group in a disaster recovery.
     pub is_fenced: bool,
     /// Whether this node has seen this very chain leave the group. If so, the chain does not need the group.
     pub has_left: bool,
 }
 
 impl FirstGroup {
-    /// Whether joining the genesis block with this configuration requires asking the members ([`Census::check_join`]).
+    /// Whether the other members must be asked if the group can still decide ([`Census::check_join`]), before this node
+    /// joins the genesis block with this configuration.
     ///
     /// # Errors
     ///
@@ -59,7 +61,7 @@ impl FirstGroup {
     }
 }
 
-/// The replies of all members of a group, in the order of its view.
+/// What all members of a group have replied when asked for their state in it, in the order of their replica ids.
 #[derive(Clone, Copy, Debug)]
 pub struct Census<'a> {
     pub view: &'a View,
@@ -67,7 +69,8 @@ pub struct Census<'a> {
 }
 
 impl Census<'_> {
-    /// Has the group begun, and are its journals lost at so many members that it can never decide again?
+    /// Whether the group has made a decision before, and so many members have lost its journal that it can never decide
+    /// again.
     fn is_lost(&self) -> bool {
         self.view.is_believable(self.members_with(|standing| standing.has_begun)) && self.lacks_journals()
     }
@@ -83,7 +86,8 @@ impl Census<'_> {
         self.view.is_quorum(self.members_with(|standing| standing.has_begun && standing.votes && standing.is_on_call))
     }
 
-    /// Checks the join of a genesis block with this configuration, at a node that knows its group to have begun.
+    /// Checks that a new channel with this genesis configuration may be joined, at a node that knows the group to have
+    /// made decisions before. Refuses if too few members still have the group's journal.
     pub fn check_join(&self, config: &ChannelConfig, votes: bool, now: SystemTime) -> Result<(), Refusal> {
         if self.may_take_channel(votes) {
             return Ok(());
@@ -98,9 +102,9 @@ impl Census<'_> {
         Err(Refusal::new(why, Census { view: self.view, replies: &self.at_best() }.may_take_channel(votes)))
     }
 
-    /// Whether a node that knows the group to have begun may give it a new channel. If the node `votes` there, it may
-    /// unless too many others say that they do not vote. Otherwise a quorum must say that it votes. A lone member
-    /// is no exception: the block may begin a chain that its peers still have.
+    /// Whether a node that knows the group to have made decisions may give it a new channel. If the node `votes` there,
+    /// it may unless too many others say that they do not vote. Otherwise a quorum must say that it votes. A lone
+    /// member is no exception: the genesis block may begin a chain that its peers still have.
     fn may_take_channel(&self, votes: bool) -> bool {
         if votes {
             return !self.lacks_journals();
@@ -114,7 +118,8 @@ impl Census<'_> {
         self.members_with(|standing| standing.has_begun).is_empty()
     }
 
-    /// Checks that the channel may move to this group, as far as the members' replies to the inquiry show.
+    /// Checks that the channel may move to this group, as far as the members' replies show: the group's journals are
+    /// not lost, and enough members have the channel.
     pub fn check_move(&self, current: &ChannelConfig, next: &ChannelConfig, now: SystemTime) -> Result<(), Refusal> {
         if self.is_lost() {
             let lost = names(next, self.members_with(|standing| !standing.votes));
@@ -144,10 +149,10 @@ impl Census<'_> {
         Err(Refusal::new(why, can_begin(self.view, founders(current, next), may_hold)))
     }
 
-    /// Whether an etcdraft channel with one consenter may add a second that has yet to join, without a trial, as in
-    /// Fabric. The channel pauses until the newcomer joins. Any other fault must be curable at the newcomer alone,
-    /// because no update passes without it. So the newcomer must have shown the one key by which the configuration
-    /// knows it.
+    /// Whether an etcdraft channel with one consenter may add a second that has yet to join, without a test run of the
+    /// new group, as in Fabric. The channel pauses until the newcomer joins. Any other fault must be curable at the
+    /// newcomer alone, because no update passes without it. So the newcomer must have shown the one key by which the
+    /// configuration knows it.
     #[must_use]
     pub fn lacks_only_a_join(&self, current: &ChannelConfig, next: &ChannelConfig) -> bool {
         let founders = founders(current, next);
@@ -180,7 +185,8 @@ impl Census<'_> {
     }
 }
 
-/// Whether a newcomer could read and sign with an identity like that of the present consenter, if its own is not valid.
+/// Whether a new consenter whose own identity is not valid could still read the channel and sign its blocks, using an
+/// identity from the present consenter's organisation.
 fn takes_any_orderer(current: &ChannelConfig, next: &ChannelConfig) -> bool {
     let validation = |config: &ChannelConfig| {
         config.bundle().tree().group("Orderer").and_then(|orderer| orderer.policies.get("BlockValidation")).cloned()
@@ -191,21 +197,24 @@ fn takes_any_orderer(current: &ChannelConfig, next: &ChannelConfig) -> bool {
         && readers.and_then(|it| it.signers_lacking(&[], &|msp| current.is_orderer_msp(msp))).is_some_and(|it| it <= 1)
 }
 
-/// The consenters of `next` that `current` has too, by their places in the next group.
+/// The consenters that stay when the configuration changes from `current` to `next`, by their replica ids in the next
+/// group.
 #[must_use]
 pub fn founders(current: &ChannelConfig, next: &ChannelConfig) -> Voters {
     let stays = |key| current.consenters().iter().any(|consenter| consenter.pinned_key() == key);
     (0..).zip(next.consenters()).filter(|(_, it)| stays(it.pinned_key())).map(|(at, _)| ReplicaId(at)).collect()
 }
 
-/// Whether the members `there` are enough to begin a group to which `founders` bring a channel.
+/// Whether the members `there` are enough to begin a new group. `founders` are the consenters that come to it from the
+/// channel's previous group.
 #[must_use]
 pub fn can_begin(view: &View, founders: Voters, there: Voters) -> bool {
     view.is_founding_quorum(there) || view.may_be_founded_by(founders) && founders.iter().all(|it| there.contains(it))
 }
 
-/// Checks the trial's outcomes so far. The members that have passed must be enough to open the channel, to change the
-/// leader and to certify blocks. A refusal says who has not passed and why, and gives the remedy.
+/// Checks the members' results of a new group's test run so far. The members that have passed must be enough to open
+/// the channel, to change the leader and to certify blocks. A refusal says who has not passed and why, and gives the
+/// remedy.
 pub fn check_outcomes(
     view: &View,
     next: &ChannelConfig,

@@ -148,7 +148,7 @@ fn config_of(envelope: &Envelope) -> anyhow::Result<(String, ConfigTree)> {
     Ok((envelope.channel_id().to_owned(), tree))
 }
 
-/// The name of a header type.
+/// The name of an envelope's header type, such as `CONFIG`, or its number if the type is unknown.
 pub(crate) fn type_name(header_type: i32) -> String {
     HeaderType::try_from(header_type)
         .map_or_else(|_| header_type.to_string(), |header_type| header_type.as_str_name().to_owned())

@@ -1,8 +1,8 @@
 //! `channel explain`: a report on whether an update would be accepted.
 //!
 //! The report lists the changes and the present and missing signatures. The verdict comes from the evaluation that
-//! orderers run. Beyond it, the report names all failing elements instead of the first, and what would be refused even
-//! with all signatures.
+//! orderers run. Unlike an orderer, the report names all failing elements instead of the first, and what would be
+//! refused even with all signatures.
 
 mod stale;
 

@@ -45,8 +45,8 @@ fn pem_files(folder: &Path) -> anyhow::Result<Vec<Bytes>> {
     credentials_in_folder(folder, credentials::certificates_for_fabric)
 }
 
-/// The credentials in a folder's files, as PEM. Files without a credential are skipped, as in Fabric. So is a copy of a
-/// certificate in another encoding.
+/// The certificates or revocation lists in a folder's files, as PEM. Files without any are skipped, as in Fabric. So is
+/// a copy of a certificate in another encoding.
 fn credentials_in_folder(
     folder: &Path,
     to_pem: fn(&[u8]) -> Result<Vec<u8>, CredentialError>,

@@ -58,8 +58,8 @@ pub(crate) fn run(arguments: &VerifyArgs, report: &mut Report) -> anyhow::Result
         );
     }
     verdict?;
-    // Only a lone genesis block is checked for flaws. A chain with further blocks is valid whatever its flaws, and
-    // nodes accept it.
+    // Fail for a configuration that nodes would refuse only if the chain is a lone genesis block. A chain with further
+    // blocks is valid whatever its configuration's flaws, and nodes accept it.
     if chain.number == 0 { check_genesis(chain.config()) } else { Ok(()) }
 }
 

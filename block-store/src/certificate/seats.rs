@@ -1,10 +1,10 @@
-//! How many consenters each orderer organisation runs, where the configuration names only their TLS certificates.
+//! Counts the consenters of each orderer organisation on an etcdraft channel, which names only their TLS certificates.
 
 use std::collections::BTreeMap;
 
 use fabric_channel::ChannelConfig;
 
-/// The most signers that each orderer organisation counts for.
+/// For each orderer organisation, by MSP id, how many of its signers may count towards a block's certificate.
 #[derive(Debug)]
 pub struct Seats(BTreeMap<String, usize>);
 
@@ -18,8 +18,9 @@ impl Seats {
         }))
     }
 
-    /// Each item lists the MSPs that issued one consenter's TLS certificate. An organisation can list another's
-    /// authority as its own, so all consenters with several issuers together raise its count to one at most.
+    /// Counts the consenters of each organisation. Each item lists the MSPs that issued one consenter's TLS
+    /// certificate. An organisation can list another's CA as its own, so consenters with several issuers raise a count
+    /// only from zero to one.
     fn by_issuers<'a>(consenters: impl Iterator<Item = Vec<&'a str>>) -> Self {
         let mut seats = BTreeMap::new();
         for issuers in consenters {
@@ -30,7 +31,7 @@ impl Seats {
         Self(seats.into_iter().map(|(msp, alone)| (msp, alone.max(1))).collect())
     }
 
-    /// How many consenters these distinct signers, given by their MSP ids, count for.
+    /// Counts distinct block signers, given by their MSP ids, but no more for an organisation than it runs consenters.
     pub(super) fn consenters_counted<'a>(&self, signers: impl Iterator<Item = &'a str> + Clone) -> usize {
         self.0.iter().map(|(msp, seats)| signers.clone().filter(|it| it == msp).take(*seats).count()).sum()
     }

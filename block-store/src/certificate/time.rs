@@ -1,7 +1,8 @@
 //! The time of a block: the median of the clocks that its signers put into their nonces.
 //!
-//! A block signature covers its signer's nonce, which peers ignore. So the time costs no message. It belongs to a set
-//! of signatures, and two copies of one block may differ in it. See `docs/concepts.md#the-time-of-a-block`.
+//! A block signature covers its signer's nonce, which peers ignore. So the time costs no message. The time depends on
+//! the set of signatures, so two copies of one block may have different times. See
+//! `docs/concepts.md#the-time-of-a-block`.
 
 use bytes::Bytes;
 use fabric_proto::common::{BlockHeader, IdentifierHeader, Metadata, MetadataSignature, SignatureHeader};
@@ -18,23 +19,24 @@ pub struct Reading(pub u64);
 /// The time that the clock readings in a block's signatures give together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BlockTime {
-    /// The middle reading, or the earlier of the two middle ones.
+    /// The median of the signers' clock readings. With an even count, the earlier of the two middle ones.
     pub median: Reading,
-    /// How many clocks were counted.
+    /// How many signers' clock readings the median was taken from.
     pub clocks: usize,
-    /// The distance from the earliest reading to the latest. Unlike the median, one faulty member can control this
-    /// value.
+    /// The time between the earliest and the latest clock reading. Unlike the median, one faulty member can control
+    /// this value.
     pub spread_ms: u64,
 }
 
 impl Reading {
-    /// The nonce that carries this reading: marker, reading and random bytes. A nonce without a reading has 24 bytes.
+    /// Encodes this clock reading as the nonce of a block signature: a fixed prefix, the reading and random bytes. The
+    /// length differs from the 24 bytes of a nonce without a reading.
     #[must_use]
     pub fn into_nonce(self, random: [u8; NONCE_RANDOM_BYTES]) -> Bytes {
         [&MARKER[..], &self.0.to_be_bytes(), &random].concat().into()
     }
 
-    /// The reading in the nonce of a signature, if there is one. Not verified.
+    /// The clock reading in the nonce of a block signature, if there is one. The signature is not verified.
     #[must_use]
     pub fn of(signature: &MetadataSignature) -> Option<Self> {
         let nonce = match SignerHeader::of(signature) {
@@ -47,8 +49,8 @@ impl Reading {
 }
 
 impl BlockTime {
-    /// The median of each member's first reading. `None` unless the median lies between the readings of correct
-    /// members, whichever `f` members are faulty.
+    /// The median of the members' clock readings, using only the first of each member. `None` unless the median lies
+    /// between the readings of correct members, whichever `f` members are faulty.
     #[must_use]
     pub fn of_members(view: &View, readings: impl IntoIterator<Item = (ReplicaId, Reading)>) -> Option<Self> {
         let mut counted = Voters::NONE;
@@ -65,7 +67,7 @@ impl BlockTime {
         (has_correct(&sorted[..=middle]) && has_correct(&sorted[middle..])).then_some(time)
     }
 
-    /// The time that these signatures claim, for a reader without the channel's configuration. Assumes that the
+    /// The block time that these signatures claim, for a reader without the channel's configuration. Assumes that the
     /// signatures are valid and distinct, and are the quorum of a group that tolerates as many faults as a quorum of
     /// that size allows (at least one).
     #[must_use]
@@ -78,7 +80,7 @@ impl BlockTime {
 }
 
 impl PushVerifier {
-    /// The time of the block with this header, from those signatures of members that verify.
+    /// The time of the block with this header: the median of the clock readings in the members' valid signatures.
     ///
     /// On type etcdraft an organisation can issue itself any number of signers, so it counts as one member.
     #[must_use]
@@ -98,7 +100,7 @@ impl PushVerifier {
     }
 }
 
-/// The random bytes of a nonce that carries a reading.
+/// How many random bytes follow the clock reading in the nonce of a block signature.
 pub const NONCE_RANDOM_BYTES: usize = 16;
 
 /// The prefix of a nonce that carries a clock reading. The last byte is the version of the layout.

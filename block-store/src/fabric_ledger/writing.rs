@@ -10,12 +10,12 @@ use replica_host::disk::{presence, private};
 
 use super::{BlockFile, FabricLedgerError, block_file};
 
-/// Writes the folder of one chain. Each file is durable before the next begins. An existing file stays until its
-/// replacement is durable, because it may hold the only copy of a block.
+/// Writes one channel's chain as Fabric block files. Each file is durable before the next begins. An existing file
+/// stays until its replacement is durable, because it may hold the only copy of a block.
 #[derive(Debug)]
 pub struct FabricChainWriter {
     dir: PathBuf,
-    /// The number of the block file that `waiting` will be written to.
+    /// The number of the block file that the buffered blocks will be written to.
     number: u32,
     waiting: Vec<u8>,
     pub(super) file_bytes_max: usize,
@@ -28,9 +28,9 @@ impl FabricChainWriter {
         Ok(Self { dir: dir.to_owned(), number: 0, waiting: Vec::new(), file_bytes_max: FILE_BYTES_MAX })
     }
 
-    /// Reads the existing files, so that writing continues before the first bad block, or else at their end. `follows`
-    /// checks each block against the one before it. Returns the newest block that stays, and the file with the bad
-    /// block.
+    /// Continues an earlier export: reads the existing block files, so that writing resumes before the first bad block,
+    /// or else at their end. `follows` checks each block against the one before it. Returns the newest block that
+    /// stays, and the file with the bad block.
     pub fn resume(
         &mut self,
         mut follows: impl FnMut(Option<&Block>, &Block) -> bool,
@@ -47,8 +47,8 @@ impl FabricChainWriter {
         Ok((newest, Some(block_file(&self.dir, self.number))))
     }
 
-    /// Loads the current file's blocks into `waiting` for as long as `follows` accepts them. `None` if it refuses one,
-    /// or the file is missing, empty, unreadable or torn.
+    /// Loads the blocks of the current block file into the write buffer, for as long as `follows` accepts them. `None`
+    /// if `follows` refuses one, or the file is missing, empty, unreadable or torn.
     fn read_through(
         &mut self,
         newest: &mut Option<Block>,
@@ -103,7 +103,7 @@ impl FabricChainWriter {
         }
         let (path, draft) = (block_file(&self.dir, self.number), self.dir.join(DRAFT));
         let write = || -> io::Result<()> {
-            // A leftover draft may be a link to a file of another folder, so remove it instead of writing through it.
+            // Remove a leftover temporary file instead of writing to it: it may be a link to a file of another folder.
             drop(fs::remove_file(&draft));
             let mut file = private::create_new(&draft)?;
             file.write_all(&self.waiting)?;

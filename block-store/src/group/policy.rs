@@ -12,7 +12,7 @@ pub enum TentativeRefusal {
     /// The group's settings do not enable tentative blocks.
     #[error("the settings of the group do not say so")]
     NotSet,
-    /// Another group orders under this configuration.
+    /// The channel configuration names other consenters than this group's.
     #[error("the configuration names other consenters")]
     OtherConsenters,
     /// These consenters are no quorum but satisfy the policy: peers could accept a block that is then decided
@@ -33,7 +33,8 @@ pub fn check_only_quorums_satisfy_policy(view: &View, config: &ChannelConfig) ->
     }
 }
 
-/// Is `set` a quorum? Bit `i` stands for the `i`-th consenter, which is replica `i`.
+/// Whether the consenters in the bit mask `set` are a quorum. Bit `i` stands for the `i`-th consenter, which is replica
+/// `i`.
 fn is_quorum(view: &View, set: u32) -> bool {
     view.is_quorum(Voters::from_bits(u128::from(set)))
 }
@@ -51,8 +52,8 @@ impl OrderingGroup {
         check_only_quorums_satisfy_policy(self.view(), config)
     }
 
-    /// Warnings for operators about a policy that does not fit the group's settings. Empty under the settings that
-    /// Fabric's own policies assume.
+    /// Warnings for operators about a BlockValidation policy that does not fit the group's weights, fault model or
+    /// tentative blocks. Empty under the settings that Fabric's own policies assume.
     #[must_use]
     pub fn remarks_on_policy(&self, config: &ChannelConfig) -> Vec<String> {
         let settings = self.settings();

@@ -1,9 +1,9 @@
 //! Blocks that wait to be stored because earlier ones are missing here (docs/internals/damage.md#blocks-behind-a-gap).
 //!
-//! A node may continue from a tip that its ledger has not reached. The blocks that the node cuts then wait in the
-//! [`spool`], because possibly no ledger anywhere can take them. A spooled block counts only if the hash chain leads to
-//! it from the newest block that the node's state names: after a disaster recovery the chain may have taken another
-//! course.
+//! After a state transfer, a node may continue from a block that its ledger has not reached. The blocks that the node
+//! cuts then wait in a file, the [`spool`], because every other ledger may have the same gap. A spooled block counts
+//! only if the hash chain leads to it from the newest block that the node's state names: after a disaster recovery the
+//! chain may have taken another course.
 
 mod spool;
 
@@ -13,17 +13,18 @@ pub(super) use self::spool::Spool;
 use super::block::StoredBlock;
 use super::{LedgerError, Tip};
 
-/// The blocks that a ledger expects: those up to `tip` are fetched, and the later ones are in the spool.
+/// The blocks beyond a ledger's height that the node knows of. Those up to `tip` must be fetched from other nodes, and
+/// the later ones, up to `newest`, are queued in the file `backlog`.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Backlog {
-    /// The last block that has to be fetched.
+    /// The last block that has to be fetched from other nodes.
     pub tip: Tip,
     pub newest: Tip,
 }
 
 impl Backlog {
-    /// The backlog of a ledger with `height` blocks whose node continues after `newest`. Spooled blocks on the hash
-    /// chain down from `newest` need not be fetched.
+    /// Works out what a ledger of `height` blocks must fetch if its node continues after block `newest`. Blocks in the
+    /// `spool` file that are on the hash chain down from `newest` need not be fetched.
     pub fn new(newest: Tip, spool: &Spool, height: u64) -> Self {
         let mut tip = newest;
         while tip.number >= height.max(1)
@@ -34,21 +35,21 @@ impl Backlog {
         Self { tip, newest }
     }
 
-    /// False if a different block is known under `tip`'s number. Blocks below `self.tip` are unknown, so they always
-    /// agree.
+    /// False if the backlog expects a block with another hash under `tip`'s number. The hashes of the missing blocks
+    /// are unknown except for the last, so the others always agree.
     pub fn agrees_with(&self, tip: Tip, spool: &Spool) -> bool {
         let known = if tip.number == self.tip.number { Some(self.tip) } else { self.waiting(tip.number, spool) };
         known.is_none_or(|known| known == tip)
     }
 
-    /// The number and hash of block `number`, if that block waits in the spool.
+    /// The number and hash of block `number`, if that block is queued in the `spool` file behind the missing ones.
     pub fn waiting(&self, number: u64, spool: &Spool) -> Option<Tip> {
         let block = spool.find(number).filter(|_| self.tip.number < number && number <= self.newest.number)?;
         Some(Tip { number, header_hash: block.header_hash })
     }
 
-    /// Spools the block that follows `self.newest`. A block in the missing range is ignored: it was in flight when the
-    /// range became missing, and is fetched with the others.
+    /// Queues the block that follows `self.newest` in the `spool` file. A block in the missing range is ignored: it was
+    /// in flight when the range became missing, and is fetched with the others.
     pub fn push(
         &mut self,
         block: &StoredBlock,

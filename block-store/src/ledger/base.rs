@@ -1,8 +1,9 @@
 //! The base of a pruned ledger: the file with the blocks that it keeps from below its first one.
 //!
-//! The file `pruned` has the form of a segment. Its head names the first segment that is not dropped. Its records are
-//! the kept blocks with their certificates, in order, and the last of them is the block before the first. A `Synced`
-//! record ends the file: its number is the first dropped segment that may not be empty yet, its payload the statement.
+//! The file `pruned` has the form of a segment. Its head (file header) names the first segment that is not dropped. Its
+//! records are the kept blocks with their certificates, in order, and the last of them is the block before the first. A
+//! `Synced` record ends the file: its number is the first dropped segment that may not be empty yet, and its payload is
+//! the node's signed statement about the pruning.
 //!
 //! Pruning takes effect when a new base is renamed into place. The steps after that are repeated at the next start:
 //!
@@ -26,20 +27,20 @@ use super::index::Entry;
 use super::segment::{self, BASE_NAME, BASE_SEGMENT, HEAD_BYTES, Head, HeadError, Kind, PRUNED_VERSION, Position};
 use super::{LedgerError, Tip, summary};
 
-/// A base that has been read.
+/// The parsed file `pruned`, which holds the old blocks that a pruned ledger keeps.
 #[derive(Debug)]
 pub(super) struct Base {
     pub file: Arc<dyn DiskFile>,
-    /// The segments that this pruning drops. `dropped.end` is the first segment that stays.
+    /// The numbers of the segment files that this pruning empties. `dropped.end` is the first segment that stays.
     pub dropped: Range<u32>,
-    /// The newest kept block, which directly precedes the ledger's first block.
+    /// The newest block in the file `pruned`. It directly precedes the ledger's first unpruned block.
     pub last: Tip,
     pub kept: BTreeMap<u64, Entry>,
     pub statement: Bytes,
 }
 
 impl Base {
-    /// The base on this disk; `None` if the ledger is not pruned.
+    /// Reads the file `pruned` on this disk. `None` if the ledger is not pruned.
     pub fn load(disk: &dyn Disk, dir: &Path) -> Result<Option<Self>, LedgerError> {
         let path = dir.join(BASE_NAME);
         let base = match disk.open(BASE_NAME) {
@@ -53,7 +54,8 @@ impl Base {
         Ok(Some(base))
     }
 
-    /// Writes a base with these certified blocks, syncs it and reads it back. The base takes effect with [`commit`].
+    /// Writes the next version of the file `pruned` under a temporary name, with these certified blocks. Syncs it and
+    /// reads it back. The pruning takes effect only with [`commit`].
     pub fn prepare(
         disk: &dyn Disk,
         dir: &Path,
@@ -69,7 +71,7 @@ impl Base {
         let mut len = HEAD_BYTES as u64;
         let mut write = |kind: Kind, number: u64, payload: &[u8]| {
             len += segment::write_record(&*file, len, kind as u8, number, payload)? as u64;
-            // A `Position` holds its offset in four bytes, which limits the file's length.
+            // Fail if the file grows beyond 4 GiB: the index stores a record's offset in four bytes.
             let too_large = |_| LedgerError::Io { path: path.clone(), source: ErrorKind::FileTooLarge.into() };
             u32::try_from(len).map(drop).map_err(too_large)
         };
@@ -124,8 +126,8 @@ impl Base {
     }
 }
 
-/// The newest block that the segments below `end` still hold. Segments are emptied in ascending order, so the search
-/// usually ends at the first file that it opens.
+/// The number of the newest block that the segment files below `end` still hold. Pruning empties them in ascending
+/// order, so the search usually ends at the first file that it opens.
 fn newest_block_below(disk: &dyn Disk, end: u32) -> Result<Option<u64>, DiskError> {
     for number in (0..end).rev() {
         let file = match disk.open(&segment::segment_name(number)) {
@@ -146,21 +148,21 @@ fn newest_block_below(disk: &dyn Disk, end: u32) -> Result<Option<u64>, DiskErro
     Ok(None)
 }
 
-/// Frees the space of a base that could not be completed, perhaps on a full disk.
+/// Deletes the temporary file of a pruning that has failed, perhaps on a full disk.
 pub(super) fn abandon(disk: &dyn Disk) {
     if let Err(error) = disk.remove(NEW) {
         tracing::debug!(%error, "the next pruning removes this file");
     }
 }
 
-/// Puts the prepared base in place, durably.
+/// Renames the file from [`Base::prepare`] to `pruned`, durably. This is the moment at which pruning takes effect.
 pub(super) fn commit(disk: &dyn Disk) -> Result<(), DiskError> {
     disk.rename(NEW, BASE_NAME)?;
     disk.sync_names()
 }
 
-/// Replaces segment 0 by a head that releases without pruning refuse. Does nothing while no segment is dropped, because
-/// those releases then still find all blocks.
+/// Replaces segment file 0 by a bare header with a format version that releases without pruning refuse. Does nothing
+/// while no segment is dropped, because those releases then still find all blocks.
 pub(super) fn mark(disk: &dyn Disk, dir: &Path, dropped: &Range<u32>) -> Result<(), LedgerError> {
     let name = segment::segment_name(0);
     let head = || disk.open(&name).and_then(|file| segment::read_head(&*file));
@@ -171,7 +173,7 @@ pub(super) fn mark(disk: &dyn Disk, dir: &Path, dropped: &Range<u32>) -> Result<
     Ok(disk.replace(&name, NEW, &head.encode_as(PRUNED_VERSION))?)
 }
 
-/// Frees the space of the dropped segments.
+/// Truncates the pruned segment files to free their space, and removes their index files.
 pub(super) fn sweep(disk: &dyn Disk, dropped: &Range<u32>) -> Result<(), DiskError> {
     for number in dropped.clone() {
         summary::forget(disk, number)?;
@@ -193,5 +195,5 @@ pub(super) fn certificate_of(block: &StoredBlock) -> Result<Bytes, LedgerError> 
     Ok(slots.into_iter().next().unwrap_or_default())
 }
 
-/// The name of a new base or segment 0 until the file is complete.
+/// The temporary name of a new file `pruned`, or of a new segment 0, until that file is complete.
 const NEW: &str = "pruned.new";

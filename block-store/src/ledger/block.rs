@@ -1,8 +1,8 @@
 //! A stored block in the forms in which it is read or sent.
 //!
 //! The data of a block is never re-encoded. An encoded block is `header ++ data ++ metadata`, each field at most once
-//! and in this order, as every Fabric tool and our own nodes write it; certifying replaces the metadata behind a prefix
-//! that stays byte for byte what it was (the header hash does not cover metadata,
+//! and in this order, as every Fabric tool and our own nodes write it; certifying replaces only the metadata, and the
+//! bytes before it stay as they are (the header hash does not cover metadata,
 //! fabric-channel/CONTRACT.md#block-metadata).
 
 use std::ops::Range;
@@ -17,7 +17,8 @@ use prost::encoding::{decode_varint, encode_varint, encoded_len_varint};
 use super::response::block_message;
 use super::weight::Weight;
 
-/// A block of a ledger. It is copied only when a caller first needs it in one piece; all streams share that copy.
+/// A block of a ledger. Its parts are copied into one buffer only when a caller first needs that, and all Deliver
+/// streams share the copy.
 #[derive(Debug)]
 pub struct StoredBlock {
     pub number: u64,
@@ -25,7 +26,7 @@ pub struct StoredBlock {
     pub header: BlockHeader,
     /// True if the block holds exactly one CONFIG envelope.
     pub config: bool,
-    /// True once slot 0 carries a set of signatures that the channel's policy accepts. Block 0 is certified by
+    /// True once the SIGNATURES metadata slot holds a set that the channel's policy accepts. Block 0 is certified by
     /// definition.
     pub certified: bool,
     /// The encoded protobuf fields `header` and `data`.
@@ -41,7 +42,8 @@ pub struct StoredBlock {
 }
 
 impl StoredBlock {
-    /// Reads a block that has no certificate. Block 0 needs none.
+    /// Decodes a block as it was appended, and marks it as not certified. Only block 0 counts as certified, because it
+    /// needs no signatures.
     pub(super) fn decode(encoded: &Bytes) -> Result<Arc<Self>, MalformedBlock> {
         let parts = Parts::find(encoded)?;
         let (front, back) = (encoded.slice(..parts.data_field_end), encoded.slice(parts.data_field_end..));
@@ -90,8 +92,8 @@ impl StoredBlock {
         Ok(block)
     }
 
-    /// A copy of this block whose fields are slices of its gRPC message, so that it is in memory only once however it
-    /// is sent.
+    /// A copy of this block whose fields are slices of its encoded Deliver response, so that its bytes are in memory
+    /// only once however the block is sent.
     pub(super) fn within_message(&self) -> Result<Arc<Self>, MalformedBlock> {
         let message = self.message();
         let encoded = message.slice(message.len() - self.encoded_len()..);
@@ -127,7 +129,8 @@ impl StoredBlock {
         self.front.len() + self.back.len()
     }
 
-    /// The whole `common.Block`, with the best set of signatures that is known.
+    /// The whole encoded `common.Block`. It carries the block's certificate if there is one, and otherwise the
+    /// signatures that it was appended with.
     #[must_use]
     pub fn encoded(&self) -> Bytes {
         let message = self.message();
@@ -162,13 +165,13 @@ impl StoredBlock {
         message.slice(message.len() - (self.parts.header_field_end + self.back.len())..)
     }
 
-    /// The gRPC message that carries the whole block; made once, so every call gives the same buffer.
+    /// The gRPC-framed `DeliverResponse` with the whole block. It is built once, so every call returns the same buffer.
     #[must_use]
     pub fn message(&self) -> Bytes {
         self.message.get_or_init(|| block_message(&[&self.front, &self.back])).clone()
     }
 
-    /// The gRPC message that carries [`StoredBlock::header_only`]; made once.
+    /// The gRPC-framed `DeliverResponse` with the block's header and metadata, but no data. It is built once.
     #[must_use]
     pub fn header_message(&self) -> Bytes {
         let make = || block_message(&[&self.front[..self.parts.header_field_end], &self.back]);
@@ -176,7 +179,7 @@ impl StoredBlock {
     }
 }
 
-/// The memory that a block takes, including the gRPC message that may be built from it later.
+/// Accounts for a block's memory as twice its size, because a Deliver response with a copy may be built from it later.
 fn weight_with_message(front: &[u8], back: &[u8]) -> Weight {
     Weight::new(2 * (front.len() + back.len()))
 }
@@ -184,13 +187,13 @@ fn weight_with_message(front: &[u8], back: &[u8]) -> Weight {
 /// Why bytes cannot be stored as a block.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum MalformedBlock {
-    /// The fields header, data, metadata do not follow each other, each once; metadata may be absent.
+    /// The protobuf fields are not header, data and metadata, each once and in this order. Metadata may be absent.
     #[error("the fields of the block are not header, data, metadata in this order")]
     Fields,
     /// A field does not parse.
     #[error("block does not parse: {0}")]
     Decode(#[from] prost::DecodeError),
-    /// The metadata does not parse: no peer would take the block, and no certificate could enter it.
+    /// The block's metadata does not parse. No peer would accept the block, and no signatures could be added to it.
     #[error("the metadata of the block does not parse: {0}")]
     Metadata(#[source] prost::DecodeError),
 }
@@ -214,7 +217,7 @@ struct Parts {
     data: Range<usize>,
     /// The offset at which the field `data` ends and the field `metadata` begins.
     data_field_end: usize,
-    /// The content of the field `metadata`, with offsets that count from `data_field_end`.
+    /// Where the content of the protobuf field `metadata` lies, counted from the end of the field `data`.
     metadata: Range<usize>,
 }
 
@@ -246,7 +249,8 @@ fn content(encoded: &[u8], start: usize, key: u8) -> Result<Range<usize>, Malfor
     Ok(begin..begin + len)
 }
 
-/// The whole metadata field with another slot 0. Slots that are missing are added empty: peers require all five.
+/// Encodes a block's protobuf field `metadata` with `slot0` as its SIGNATURES slot. Missing slots are added empty,
+/// because peers require all five.
 fn replace_slot0(metadata: &[u8], slot0: &Bytes) -> Result<BytesMut, MalformedBlock> {
     Metadata::decode(slot0.clone())?;
     let mut slots = BlockMetadata::decode(metadata).map_err(MalformedBlock::Metadata)?.metadata;
@@ -266,7 +270,7 @@ fn replace_slot0(metadata: &[u8], slot0: &Bytes) -> Result<BytesMut, MalformedBl
 /// The most bytes that the field `header` takes at the start of a block: a number and two hashes of 32 bytes, with
 /// their keys and lengths.
 ///
-/// Part of the format: a packed block begins with so many plain bytes.
+/// This value is part of the disk format: a compressed block begins with so many uncompressed bytes.
 pub(super) const HEADER_FIELD_BYTES_MAX: usize = 128;
 
 /// The protobuf key of a block's `header`: field 1, length-delimited.

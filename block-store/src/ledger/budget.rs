@@ -6,10 +6,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use crate::limits::LEDGERS_BYTES_MAX;
 
-/// The memory for blocks of all ledgers.
+/// The memory budget for the block caches of all ledgers in the process.
 pub(super) static MEMORY: Budget = Budget::new(LEDGERS_BYTES_MAX);
 
-/// An amount that ledgers share.
+/// A limit on bytes or open files that all ledgers of the process share.
 #[derive(Debug)]
 pub(super) struct Budget {
     total: usize,
@@ -17,7 +17,7 @@ pub(super) struct Budget {
     holders: AtomicUsize,
 }
 
-/// What one holder takes of a budget.
+/// One ledger's part of a process-wide [`Budget`]. Dropping it returns the amount.
 #[derive(Debug)]
 pub(super) struct Share {
     budget: &'static Budget,
@@ -54,8 +54,8 @@ impl Share {
         self.budget.used.fetch_sub(amount, Ordering::Relaxed);
     }
 
-    /// True if this holder must give something back: the budget is exceeded and it has more than an equal part. So all
-    /// holders together never keep more than twice the total.
+    /// Whether this ledger must release memory or files: the shared budget is exceeded, and this ledger has more than
+    /// an equal part of it. So all ledgers together never keep more than twice the budget.
     pub fn is_too_much(&self) -> bool {
         let Budget { total, used, holders } = self.budget;
         used.load(Ordering::Relaxed) > *total && self.own > total / holders.load(Ordering::Relaxed).max(1)

@@ -3,8 +3,8 @@
 //! It is bounded in bytes, for each ledger and for all together; the lowest numbers are evicted first. An evicted block
 //! is still found while a stream holds it, so that readers of one old block share it.
 //!
-//! Streams that keep up need only the last few blocks. So the cache is small until readers miss it, and shrinks again
-//! with every block that is added while they do not.
+//! Deliver streams that keep up need only the last few blocks. So the cache is small until readers miss it, and shrinks
+//! again with every block that is added while they do not.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -15,7 +15,7 @@ use super::budget::{MEMORY, Share};
 #[derive(Debug)]
 pub(super) struct Cache {
     newest: BTreeMap<u64, Arc<StoredBlock>>,
-    /// The size of `newest`.
+    /// The bytes of the cached blocks, counted against the memory budget of all ledgers.
     bytes: Share,
     bytes_max: usize,
     /// The cache size that misses have shown to be useful. Grows with each miss and shrinks with each insertion.
@@ -41,12 +41,13 @@ impl Cache {
         newest.or_else(|| self.held.get(&number)?.upgrade())
     }
 
-    /// Notes that this block had to be read from its file.
+    /// Grows the cache's target size, because this block had to be read from disk.
     pub fn on_miss(&mut self, block: &StoredBlock) {
         self.bytes_wanted = (self.bytes_wanted + 2 * block.weight()).min(self.bytes_max);
     }
 
-    /// Inserts a block, replacing any older form of it.
+    /// Inserts a block, replacing an earlier entry such as its uncertified form. Evicts the lowest numbers while the
+    /// cache is too large.
     pub fn insert(&mut self, block: &Arc<StoredBlock>) {
         self.bytes_wanted = self.bytes_wanted.saturating_sub(block.weight() / SHRINK_RATIO).max(WANTED_BYTES_MIN);
         self.hold(block);
@@ -61,7 +62,7 @@ impl Cache {
         }
     }
 
-    /// Forgets the blocks below this one.
+    /// Evicts the blocks below `number`, which have been pruned.
     pub fn forget_below(&mut self, number: u64) {
         let kept = self.newest.split_off(&number);
         for forgotten in std::mem::replace(&mut self.newest, kept).values() {
@@ -75,7 +76,8 @@ impl Cache {
         has_unwanted || self.bytes.own() > self.bytes_max || self.bytes.is_too_much()
     }
 
-    /// Keeps a weak reference to the block. Dead references are swept whenever the map has doubled.
+    /// Keeps a weak reference to the block, so that it can be found after eviction while a stream still holds it. Dead
+    /// references are removed whenever their map has doubled.
     fn hold(&mut self, block: &Arc<StoredBlock>) {
         self.held.insert(block.number, Arc::downgrade(block));
         if self.held.len() < self.held_checked_at {
@@ -89,10 +91,11 @@ impl Cache {
 /// Even without any miss the cache keeps this many bytes or `WANTED_BLOCKS_MIN` blocks, whichever is more.
 const WANTED_BYTES_MIN: usize = 256 << 10;
 const WANTED_BLOCKS_MIN: usize = 16;
-/// The cache shrinks by one byte for this many inserted bytes. Readers with a steady lag then miss about one block in
-/// 64.
+/// The cache's target size shrinks by one byte for this many inserted bytes. Readers with a steady lag then miss about
+/// one block in 64.
 const SHRINK_RATIO: usize = 64;
-/// The fewest weak references for which dead ones are swept. Each keeps half a KiB of its block allocated.
+/// Dead weak references to evicted blocks are removed only once the cache has this many references. Each keeps half a
+/// KiB allocated.
 const HELD_MIN: usize = 64;
 
 #[cfg(test)]

@@ -18,20 +18,20 @@ pub enum LedgerError {
     /// An earlier sync failed, so the content of the disk is unknown.
     #[error("{}: a sync failed earlier, the ledger must be opened again", dir.display())]
     SyncFailed { dir: PathBuf },
-    /// A segment was written by another version of this program.
+    /// A ledger file has a format version that this release does not know.
     #[error("{}: format version {found}, this program knows versions 1 to {known}", file.display())]
     Version {
         file: PathBuf,
-        /// The version in the file.
+        /// The format version in the file's header.
         found: u32,
-        /// The newest version that this program reads.
+        /// The newest format version that this release reads.
         known: u32,
     },
-    /// Bytes that were durable have changed.
+    /// Bytes of a ledger file have changed or are lost, although they had been synced.
     #[error("{} is damaged at offset {offset}: {what}", file.display())]
     Damaged {
         file: PathBuf,
-        /// Where the bad record begins.
+        /// The offset in the file at which the bad record begins.
         offset: u64,
         what: &'static str,
     },
@@ -42,7 +42,7 @@ pub enum LedgerError {
         number: u64,
         source: MalformedBlock,
     },
-    /// The block would make a message that no client takes.
+    /// The block exceeds the size limit of a ledger record. No client would accept so large a message.
     #[error("block {number} has {bytes} bytes, {bytes_max} are possible")]
     TooLarge {
         number: u64,
@@ -59,13 +59,13 @@ pub enum LedgerError {
         given: u64,
         height: u64,
     },
-    /// The block does not follow the newest one.
+    /// The block's previous hash is not the hash of the ledger's newest block.
     #[error("block {number} names another previous block than the one stored here")]
     WrongPrevious { number: u64 },
     /// A different block is stored under this number.
     #[error("block {number} is stored already with another header: the chain would fork")]
     Fork { number: u64 },
-    /// The fetched blocks do not lead to the expected tip.
+    /// The block's hash differs from the one that the node's replicated state expects under this number.
     #[error("block {number} is not the one that the state of this node follows from")]
     WrongTip { number: u64 },
     /// A block that is to be certified or compared is not in the ledger.
@@ -86,7 +86,7 @@ impl LedgerError {
     pub fn is_damage(&self) -> bool {
         match self {
             Self::Damaged { .. } | Self::Malformed { .. } => true,
-            // A truncated or removed file, or a disk that fails to read.
+            // These I/O errors mean a truncated or removed file, or a disk that fails to read.
             Self::Io { source, .. } => {
                 matches!(source.kind(), io::ErrorKind::UnexpectedEof | io::ErrorKind::NotFound)
                     || source.raw_os_error() == Some(EIO)

@@ -1,7 +1,7 @@
 //! The segment files of one ledger as one growing sequence of records.
 //!
-//! Records are written at positions, so a write that failed half-way is overwritten by the next one. After a failed
-//! sync the content of the disk is unknown: everything that follows is refused until the ledger is opened again.
+//! Records are written at explicit offsets, so a write that failed half-way is overwritten by the next one. After a
+//! failed sync the content of the disk is unknown: everything that follows is refused until the ledger is opened again.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -23,40 +23,41 @@ use crate::limits::{LEDGER_OPEN_FILES_MAX, LEDGERS_OPEN_FILES_MAX};
 #[derive(Debug)]
 pub(super) struct Files {
     disk: Arc<dyn Disk>,
-    /// The disk's location, for errors.
+    /// The ledger's folder, for error messages.
     dir: PathBuf,
     segment_bytes: u64,
-    /// Whether new blocks are stored in the packed form.
+    /// Whether new blocks are stored packed, with repeated X.509 certificates replaced by references.
     pub is_packing: bool,
     /// Set by `retire`: the folder is about to be moved or deleted, so nothing more is written.
     pub is_retired: bool,
     /// The file with the blocks that pruning has kept, if the ledger is pruned.
     base: Option<Arc<dyn DiskFile>>,
-    /// The names of `damaged-*` files that are read in place, keyed by the pseudo segment numbers that positions use
-    /// for them.
+    /// The `damaged-*` files, set aside after damage, from which blocks are read without being copied. The key is the
+    /// pseudo segment number by which the index refers to the file.
     set_aside: BTreeMap<u32, String>,
-    /// The lengths of the segments before the tail, without the dropped ones.
+    /// The lengths of the full segment files that are not pruned, oldest first.
     lengths: VecDeque<u64>,
     head: Head,
     tail: Arc<dyn DiskFile>,
-    /// A second handle of the last segment, for syncs outside the lock. The system reports an error once to each open
-    /// file, and such a sync must not hide the error from the sync that closes the segment.
+    /// A second handle of the last segment file, for syncs outside the ledger's lock. The OS reports a write error once
+    /// to each handle, so a sync through this one cannot hide the error from the sync that closes the segment.
     tail_for_sync: Arc<dyn DiskFile>,
     tail_len: u64,
-    /// The summary of the last segment. Updated with each append, so that a full segment need not be read back.
+    /// The content for the last segment's index file. Updated with each append, so that a full segment need not be read
+    /// back.
     summary: Summary,
-    /// Length of the tail when it was last made durable.
+    /// The length of the last segment file when it was last synced.
     synced_len: u64,
     /// Set by a failed sync or by `retire`. All further writes are then refused.
     failure: Option<io::ErrorKind>,
-    /// Segments that became full since the ledger was opened, and have no summary yet.
+    /// The segment files that became full since the ledger was opened, and whose index file is not written yet.
     full: Vec<Full>,
     open: BTreeMap<u32, Arc<dyn DiskFile>>,
-    /// Counts `open` against the budget of all ledgers.
+    /// Counts this ledger's open segment files against the limit for all ledgers of the process.
     opened: Share,
 }
 
-/// The last segment.
+/// The last segment file, to which records are appended.
 #[derive(Debug)]
 pub(super) struct Tail {
     pub head: Head,
@@ -66,7 +67,7 @@ pub(super) struct Tail {
     pub summary: Summary,
 }
 
-/// A segment that takes no more records.
+/// A segment file that takes no more records, with the content for its index file.
 #[derive(Debug)]
 pub(super) struct Full {
     pub head: Head,
@@ -75,7 +76,7 @@ pub(super) struct Full {
 }
 
 impl Files {
-    /// Continues in the last segment.
+    /// Prepares to append to `tail`, the ledger's last segment file.
     pub fn new(disk: Arc<dyn Disk>, dir: PathBuf, segment_bytes: u64, tail: Tail) -> Result<Self, DiskError> {
         let Tail { head, file, len, summary } = tail;
         Ok(Self {
@@ -100,23 +101,23 @@ impl Files {
         })
     }
 
-    /// Stops all further writing of segments and summaries.
+    /// Stops all further writing of segment and index files, because the folder is about to be moved or deleted.
     pub fn retire(&mut self) {
         (self.is_retired, self.failure) = (true, Some(io::ErrorKind::NotFound));
         self.full.clear();
     }
 
-    /// Adds the base and the lengths of the segments that precede the last one.
+    /// Adds what precedes the last segment: the file `pruned`, if any, and the lengths of the full segments.
     pub fn after(self, base: Option<Arc<dyn DiskFile>>, lengths: VecDeque<u64>) -> Self {
         Self { base, lengths, ..self }
     }
 
-    /// The disk, and its location for errors.
+    /// The disk that holds the ledger, and the folder to name in error messages.
     pub fn place(&self) -> (Arc<dyn Disk>, PathBuf) {
         (Arc::clone(&self.disk), self.dir.clone())
     }
 
-    /// The first segment that is not dropped.
+    /// The number of the first segment file that is not pruned.
     pub fn first_segment(&self) -> u32 {
         self.head.number - self.lengths.len() as u32
     }
@@ -126,7 +127,7 @@ impl Files {
         (self.head.number, self.tail_len)
     }
 
-    /// The length of a segment that is not dropped.
+    /// The length of a segment file in bytes. `None` if it is pruned or does not exist yet.
     pub fn len_of(&self, segment: u32) -> Option<u64> {
         let at = segment.checked_sub(self.first_segment())? as usize;
         self.lengths.get(at).copied().or((segment == self.head.number).then_some(self.tail_len))
@@ -140,13 +141,13 @@ impl Files {
         self.opened.sub(self.open.remove(&segment).into_iter().count());
     }
 
-    /// Bytes of the segments that are not dropped.
+    /// The total size of the segment files that are not pruned.
     pub fn bytes(&self) -> u64 {
         self.lengths.iter().sum::<u64>() + self.tail_len
     }
 
-    /// The oldest segment from which on all segments together have at most `bytes_max` bytes. The last segment, if that
-    /// alone is larger.
+    /// The number of the oldest segment that can stay if the segment files may take `bytes_max` bytes in all. The last
+    /// segment always stays, even if it alone is larger.
     pub fn first_segment_within(&self, bytes_max: u64) -> u32 {
         let mut bytes = self.tail_len;
         let fitting = self.lengths.iter().rev().take_while(|len| {
@@ -163,7 +164,8 @@ impl Files {
         Ok(self.head.number)
     }
 
-    /// Forgets the segments below `first_segment`. The blocks that are kept from them are in `base`.
+    /// Forgets the segments below `first_segment` after a pruning. `base` is the new file `pruned`, with the blocks
+    /// that are kept from them.
     pub fn rebase(&mut self, base: Arc<dyn DiskFile>, first_segment: u32) {
         self.lengths.drain(..first_segment.saturating_sub(self.first_segment()) as usize);
         self.full.retain(|full| full.head.number >= first_segment);
@@ -176,21 +178,22 @@ impl Files {
     pub fn append(&mut self, kind: Kind, number: u64, payload: Bytes) -> Result<Position, LedgerError> {
         self.refuse_after_failure()?;
         if self.is_tail_closed() {
-            // An empty segment of the wrong format is replaced.
+            // Begin a new segment. If the last one is empty, and closed only because its format cannot hold packed
+            // blocks, it is replaced under the same number.
             self.begin_segment(self.tail_len > segment::HEAD_BYTES as u64 || self.tail_len >= self.segment_bytes)?;
         }
         let packed = if self.is_packing && kind == Kind::Block { packed::pack(&payload) } else { None };
         let (tag, stored) = packed.as_ref().map_or((kind as u8, &payload[..]), |packed| (PACKED_BLOCK, packed));
         let len = segment::write_record(&*self.tail, self.tail_len, tag, number, stored)?;
-        // Offset and length fit into `u32`: the limits keep a segment below 4 GiB.
+        // Offset and length fit into `u32`: the size limits of segments and records keep a file below 4 GiB.
         let position = Position { segment: self.head.number, offset: self.tail_len as u32, len: len as u32 };
         self.tail_len += len as u64;
         self.summary.note(&Record { kind, number, payload }, position);
         Ok(position)
     }
 
-    /// Assigns a `damaged-*` file a pseudo segment number, under which it is read. These numbers count down from
-    /// `BASE_SEGMENT`.
+    /// Assigns a pseudo segment number to a `damaged-*` file, so that the index can point into that file. These numbers
+    /// count down from `BASE_SEGMENT`.
     pub fn number_set_aside(&mut self, name: &str) -> u32 {
         let number = BASE_SEGMENT - 1 - self.set_aside.len() as u32;
         self.set_aside.insert(number, name.to_owned());
@@ -220,7 +223,8 @@ impl Files {
         Ok((file, path))
     }
 
-    /// The sync that would make the last segment durable; `None` if everything is durable already.
+    /// Prepares a sync of the last segment, which the caller runs without the ledger's lock. `None` if everything is
+    /// durable already.
     pub fn begin_sync(&self) -> Result<Option<SyncStep>, LedgerError> {
         self.refuse_after_failure()?;
         let is_dirty = self.tail_len > self.synced_len;
@@ -231,34 +235,38 @@ impl Files {
         }))
     }
 
-    /// Records the result of a sync, and writes the `Synced` record that recovery relies on.
+    /// Records the result of a sync. Appends a `Synced` record, by which the next start tells an incomplete write from
+    /// damage.
     pub fn end_sync(&mut self, step: &SyncStep, result: Result<(), DiskError>) -> Result<(), LedgerError> {
         self.note_failure(result)?;
-        // If a new segment has begun meanwhile, the old one was synced at that moment.
+        // If a new segment has begun during the sync, the old one was synced when it was closed, and nothing is left to
+        // record.
         if step.segment != self.head.number {
             return Ok(());
         }
         self.synced_len = step.len;
-        // A closed segment is synced when it is left, and recovery accepts no torn tail in it. It needs no `Synced`
-        // record.
+        // A segment that takes no more records needs no `Synced` record. It is synced before the next one begins, and a
+        // start accepts an incomplete write only in the last segment.
         if self.is_tail_closed() {
             return Ok(());
         }
         let had_appends = self.tail_len > step.len;
         self.append(Kind::Synced, step.len, Bytes::copy_from_slice(&self.head.salt))?;
         if !had_appends {
-            // The `Synced` record need not be durable: it alone does not make the ledger dirty.
+            // Count the `Synced` record as synced, so that writing it does not cause another sync. It need not be
+            // durable.
             self.synced_len = self.tail_len;
         }
         Ok(())
     }
 
-    /// A segment that became full and has no summary yet, with the disk it is on.
+    /// Takes one full segment whose index file is not written yet, together with the disk to write that file to.
     pub fn take_full(&mut self) -> Option<(Arc<dyn Disk>, Full)> {
         Some((Arc::clone(&self.disk), self.full.pop()?))
     }
 
-    /// Makes the next start read the segments of these records again.
+    /// Deletes the index files of the segments at these positions, so that the next start reads them and finds their
+    /// damage.
     pub fn forget_summaries(&self, places: impl Iterator<Item = Position>) {
         for place in places {
             if let Err(error) = summary::forget(&*self.disk, place.segment) {
@@ -267,8 +275,8 @@ impl Files {
         }
     }
 
-    /// Must the next record go into a new segment? True if the last one is full, or packing is on and its format lacks
-    /// packed blocks.
+    /// Whether the next record must go into a new segment file: the last one is full, or blocks are to be packed and
+    /// its format version does not allow that.
     fn is_tail_closed(&self) -> bool {
         self.tail_len >= self.segment_bytes || self.is_packing && !self.head.is_packed
     }
@@ -297,7 +305,8 @@ impl Files {
         let dir = || self.dir.clone();
         match self.failure {
             None => Ok(()),
-            // The first caller that sees the failure must learn that the disk is full.
+            // Report a full disk as such, and not as a generic sync failure: the caller whose sync failed may not be
+            // the first to report the error.
             Some(kind @ (io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)) => {
                 Err(LedgerError::Io { path: dir(), source: kind.into() })
             }
@@ -311,10 +320,11 @@ impl Files {
     }
 }
 
-/// Files that ledgers have open besides the ones they write to.
+/// The process-wide limit on segment files that ledgers keep open for reading. The files that they append to do not
+/// count.
 static OPEN: Budget = Budget::new(LEDGERS_OPEN_FILES_MAX);
 
-/// A sync that can run without the ledger's lock.
+/// A pending sync of the last segment file, which can run without the ledger's lock.
 #[derive(Debug)]
 pub(super) struct SyncStep {
     file: Arc<dyn DiskFile>,
@@ -328,14 +338,14 @@ impl SyncStep {
     }
 }
 
-/// Reads the record at a place that the index gave.
+/// Reads the record at a position from the index, and verifies its checksum.
 pub(super) fn read_at(file: &dyn DiskFile, path: &Path, position: Position) -> Result<Record, LedgerError> {
     let result = segment::read_record(file, position.offset.into(), position.len as usize);
     result.map_err(|bad| explain(bad, path, position.offset.into()))
 }
 
-/// Reads the first bytes of a block without verifying the checksum. The header's bytes are equal in the plain and the
-/// packed form.
+/// Reads the first bytes of a block without verifying the checksum. They hold the header, which is stored uncompressed
+/// even in a packed block.
 pub(super) fn read_start_at(file: &dyn DiskFile, position: Position, bytes_max: usize) -> Result<Bytes, LedgerError> {
     let payload_bytes = (position.len as usize).saturating_sub(segment::RECORD_OVERHEAD_BYTES);
     Ok(read_stored(file, position, 0..payload_bytes.min(bytes_max))?.into())
@@ -376,7 +386,7 @@ fn read_stored(file: &dyn DiskFile, position: Position, range: Range<usize>) -> 
     Ok(bytes)
 }
 
-/// Turns a bad record into the error that names its place.
+/// Turns a failure to read a record into a [`LedgerError`] that names the file and, for damage, the offset.
 pub(super) fn explain(bad: BadRecord, path: &Path, offset: u64) -> LedgerError {
     match bad {
         BadRecord::Io(source) if source.raw_os_error() == Some(EIO) => {

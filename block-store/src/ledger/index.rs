@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::Tip;
 use super::segment::{BASE_SEGMENT, Kind, Position};
 
-/// The positions of one block's records.
+/// Where a block and its certificate are stored in the ledger's files.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Entry {
     pub block: Position,
@@ -30,7 +30,7 @@ pub(super) struct Index {
 /// and then, and leave holes of its size in the heap.
 #[derive(Debug, Default)]
 struct Positions {
-    /// How many pages before the first one were pruned.
+    /// How many leading pages of positions were removed by pruning.
     dropped: usize,
     pages: Vec<Option<Box<[Position; PAGE]>>>,
 }
@@ -82,12 +82,13 @@ impl Index {
         self.first
     }
 
-    /// The numbers of the blocks below the first that are kept.
+    /// The numbers of the old blocks that pruning has kept, such as config blocks.
     pub fn kept(&self) -> impl Iterator<Item = u64> {
         self.kept.keys().copied()
     }
 
-    /// Drops all blocks up to `last`, except for `kept`. `last` may be beyond the newest block.
+    /// Applies a pruning: drops all blocks up to `last`, except for `kept`. If `last` is beyond the newest block, the
+    /// height jumps there.
     pub fn rebase(&mut self, last: Tip, kept: BTreeMap<u64, Entry>) {
         debug_assert!(last.number + 1 >= self.first, "the caller checks the number");
         (self.first, self.kept) = (last.number + 1, kept);
@@ -100,7 +101,7 @@ impl Index {
         self.advance();
     }
 
-    /// The first block that lies in this segment or a later one; the height if there is none.
+    /// The number of the first block in this segment file or a later one. The ledger's height if there is none.
     pub fn first_in(&self, segment: u32) -> u64 {
         let (mut low, mut high) = (self.first, self.height);
         while low < high {
@@ -121,7 +122,8 @@ impl Index {
         Some(Entry { block: self.blocks.get(number)?, certificate: self.certificates.get(number) })
     }
 
-    /// The records that belong in this segment, each block before its certificate.
+    /// The kind, block number and position of every record that the index places in this segment, each block before its
+    /// certificate.
     pub fn records_in(&self, segment: u32) -> Vec<(Kind, u64, Position)> {
         let end = if segment == BASE_SEGMENT { self.first } else { self.first_in(segment + 1) };
         let mut records = Vec::new();
@@ -133,7 +135,8 @@ impl Index {
         records
     }
 
-    /// Changes the position of a block's or certificate's record. `number` must not be below `first`.
+    /// Changes the position of a block's or certificate's record, after a repair. Block `number` must not be below the
+    /// first unpruned block.
     pub fn relocate(&mut self, kind: Kind, number: u64, place: Position) {
         let places = if kind == Kind::Block { &mut self.blocks } else { &mut self.certificates };
         places.set(number, place);

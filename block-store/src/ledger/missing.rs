@@ -12,7 +12,7 @@ use super::block::{self, StoredBlock};
 use super::{Ledger, LedgerError, State, Tip, files};
 use crate::limits::{LEDGER_BACKLOG_BLOCKS_MAX, LEDGER_BACKLOG_BYTES_MAX};
 
-/// Blocks that a ledger lacks although the ones after them are known.
+/// A gap at the end of a ledger: blocks that the node's replicated state has passed, and that must be fetched.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Missing {
     /// The number of the first missing block.
@@ -31,17 +31,17 @@ pub struct Link {
 }
 
 impl Ledger {
-    /// Declares that the node's state continues the chain after this block. Returns whether blocks up to it are missing
-    /// here; [`Ledger::missing`] names them until they are appended.
+    /// Declares that the node's replicated state continues the chain after block `tip`. Returns whether the ledger
+    /// lacks blocks up to `tip`. [`Ledger::missing`] names them until they are appended.
     ///
     /// # Errors
-    /// [`LedgerError::Fork`] if another block has its number here.
+    /// [`LedgerError::Fork`] if the ledger has another block under the number of `tip`.
     pub fn expect(&self, tip: Tip) -> Result<bool, LedgerError> {
         let mut state = self.state();
         if tip.number < state.index.height() {
             drop(state);
-            // If the tip's block is pruned or lost, the node's state is compared with the ledger later, once it has
-            // passed such blocks.
+            // Accept a `tip` whose block is pruned or damaged here, and so cannot be compared. The node's state is
+            // compared with the ledger later, once it has passed such blocks.
             return if self.header_hash(tip.number)?.is_none_or(|stored| stored == tip.header_hash) {
                 Ok(false)
             } else {
@@ -59,7 +59,7 @@ impl Ledger {
         Ok(self.missing().is_some())
     }
 
-    /// The blocks that the ledger expects but does not have.
+    /// The blocks that must be fetched, because the node's state has passed them and the ledger does not have them.
     #[must_use]
     pub fn missing(&self) -> Option<Missing> {
         let state = self.state();
@@ -78,14 +78,15 @@ impl Ledger {
         self.missing_until.store(state.backlog.map_or(0, |it| it.tip.number.saturating_add(1)), Ordering::Relaxed);
     }
 
-    /// Waits until each block below `height` is stored, in the backlog, or known to be missing. [`Ledger::sync`] makes
-    /// the backlog durable too. Only for a ledger that [expects](Ledger::expect) blocks.
+    /// Waits until each block below `height` is stored, known to be missing, or queued on disk behind missing blocks.
+    /// [`Ledger::sync`] makes the queued blocks durable too. Call this only after [`Ledger::expect`] has found blocks
+    /// missing.
     pub async fn wait_until_taken(&self, height: u64) {
-        // The ledger owns the sender, so the wait cannot fail.
+        // The ledger owns the sender of this watch channel, so the wait cannot fail.
         let _ = self.taken.subscribe().wait_for(|taken| *taken >= height).await;
     }
 
-    /// The encoded block in the backlog that directly follows `tip`, if there is one.
+    /// The encoded block that directly follows `tip`, if it is queued on disk behind missing blocks.
     #[must_use]
     pub fn waiting_after(&self, tip: Tip) -> Option<Bytes> {
         let (state, number) = (self.state(), tip.number + 1);
@@ -120,8 +121,8 @@ impl Ledger {
         Ok(link_of(&header))
     }
 
-    /// Moves the backlog into the ledger, once no block before it is missing, and notifies the watchers. Releases the
-    /// lock between portions.
+    /// Appends the queued blocks to the ledger once no block before them is missing, and publishes the new heights.
+    /// Releases the state lock between portions.
     pub(super) fn store_backlog<'a>(&'a self, mut state: MutexGuard<'a, State>) -> Result<(), LedgerError> {
         loop {
             let is_more = self.store_some_backlog(&mut state);
@@ -136,7 +137,7 @@ impl Ledger {
         }
     }
 
-    /// Stores a bounded portion of the backlog. Returns whether more may follow.
+    /// Appends a bounded number of the blocks that were queued behind a gap. Returns whether more may follow.
     fn store_some_backlog(&self, state: &mut State) -> Result<bool, LedgerError> {
         let mut bytes = 0;
         for _ in 0..LEDGER_BACKLOG_BLOCKS_MAX {
@@ -146,7 +147,8 @@ impl Ledger {
             }
             let Some(backlog) = &mut state.backlog else { return Ok(false) };
             let Some(next) = backlog.waiting(number, &state.spool) else { return Ok(false) };
-            // Extend the missing range to this block first, so that it is fetched if the spool cannot read it.
+            // Count this block as missing before reading it from the backlog file, so that it is fetched from other
+            // nodes if the read fails.
             backlog.tip = next;
             let Some(encoded) = state.spool.read(number) else { return Ok(false) };
             let block = StoredBlock::decode(&encoded).map_err(|source| LedgerError::Malformed { number, source })?;
@@ -161,7 +163,7 @@ impl Ledger {
 }
 
 impl State {
-    /// False if another block is expected under this number.
+    /// False if the node's replicated state expects a block with another hash under the number of `tip`.
     pub(super) fn agrees_with(&self, tip: Tip) -> bool {
         self.backlog.is_none_or(|backlog| backlog.agrees_with(tip, &self.spool))
     }

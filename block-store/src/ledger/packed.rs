@@ -1,12 +1,12 @@
-//! The stored form of a block in which repeated certificates are [numbers](replica_host::dictionary).
+//! Packs a block for storage: repeated X.509 certificates become [references](replica_host::dictionary) to the first.
 //!
 //! ```text
 //! the block's first 128 bytes | its length u32 | (pieces + 1) x offset u32 | pieces, packed
 //! ```
 //!
 //! The first bytes hold the header, which can thus be read like that of a plain block. Each piece of [`PIECE_BYTES`]
-//! can be unpacked alone. Offsets and numbers count from the first byte, so a block needs no other record, and damage
-//! to one spoils no other.
+//! can be unpacked alone. Offsets and references count from the block's first byte, so a block needs no other record,
+//! and damage to one block spoils no other.
 
 use std::ops::Range;
 
@@ -17,11 +17,12 @@ use super::block::HEADER_FIELD_BYTES_MAX;
 
 /// The size of the pieces in which a block is packed and sent. Blocks up to this size are never split.
 ///
-/// Part of the format: a stored block does not say how long its pieces are.
+/// This value is part of the disk format: a stored block does not say how long its pieces are.
 pub const PIECE_BYTES: usize = 64 * 1024;
 
-/// The packed form of a block, if it saves enough to be worth unpacking. One that would shrink to less than a
-/// sixteenth stays plain: segments are bounded by their stored bytes, and a start unpacks all of the last one.
+/// Compresses a block by replacing repeated X.509 certificates. `None` if that saves too little to be worth unpacking.
+/// Also `None` if the block would shrink to less than a sixteenth: segment files are bounded by their stored bytes, and
+/// a start unpacks all of the last one.
 pub(super) fn pack(block: &[u8]) -> Option<Vec<u8>> {
     if block.len() > BLOCK_BYTES_MAX || !dictionary::has_certificate(block) {
         return None;
@@ -79,7 +80,7 @@ pub(super) fn unpack_part<B: AsRef<[u8]>, E: From<UnpackError>>(
     Ok(bytes)
 }
 
-/// A packed block in memory or in a file.
+/// Reads the pieces of a packed (compressed) block from memory or from a file.
 struct Source<R> {
     bytes: usize,
     read: R,

@@ -12,21 +12,22 @@ use super::packed::PIECE_BYTES;
 use super::response::message_head;
 use super::{Ledger, LedgerError, files};
 
-/// The unsent rest of one block's message.
+/// The part of one block's Deliver response that has not been sent yet. It is read piece by piece.
 #[derive(Debug)]
 pub struct BlockPieces {
     ledger: Arc<Ledger>,
     number: u64,
-    /// How many bytes of the fields `header` and `data` have been returned. `None` until the head of the message has
-    /// been.
+    /// How many bytes of the block's fields `header` and `data` have been returned. `None` until the gRPC framing
+    /// before them has been returned.
     given: Option<usize>,
     front_len: usize,
-    /// The head of the gRPC message, and the field `metadata`. Each is returned as one piece.
+    /// The first and the last piece of the response: the gRPC framing before the block, and the block's field
+    /// `metadata`.
     ends: [Option<Bytes>; 2],
 }
 
 impl BlockPieces {
-    /// Starts at the beginning of the message of a block in this ledger.
+    /// Starts at the first byte of the Deliver response for `block`, which must be in `ledger`.
     #[must_use]
     pub fn of(ledger: Arc<Ledger>, block: &StoredBlock) -> Self {
         let (front, back) = block.fields();
@@ -50,7 +51,8 @@ impl BlockPieces {
 }
 
 impl Ledger {
-    /// Reads `len` bytes of the fields header and data of a block that was read whole before.
+    /// Reads `len` bytes from offset `start` of a block's encoded header and data. The checksum is not verified, so the
+    /// block must have been read whole before.
     fn read_front(&self, number: u64, start: usize, len: usize) -> Result<Bytes, LedgerError> {
         if let Some(block) = self.cached(number) {
             return Ok(Bytes::copy_from_slice(&block.fields().0[start..start + len]));

@@ -16,7 +16,7 @@ use super::base::{self, Base};
 use super::segment::BASE_SEGMENT;
 use super::{Ledger, LedgerError, StoredBlock, Tip, check_size};
 
-/// Why a ledger is not pruned.
+/// Why a ledger could not be pruned.
 #[derive(Debug, thiserror::Error)]
 pub enum PruneError {
     /// The ledger cannot be read or written, or holds another chain.
@@ -28,19 +28,21 @@ pub enum PruneError {
     /// This block was to become the ledger's first, but is not certified.
     #[error("block {0} is not certified here")]
     Uncertified(u64),
-    /// The configurations cannot be followed from this block down to block 0.
+    /// The chain of last-config indexes is broken at this block, so the config blocks to keep cannot be found.
     #[error("block {0} does not lead to the config block before it")]
     Configurations(u64),
 }
 
 impl Ledger {
-    /// The ledger has every block from this one up to its height. 0 unless it is pruned.
+    /// The first unpruned block: the ledger has every block from this one up to its height. 0 if the ledger was never
+    /// pruned.
     #[must_use]
     pub fn first(&self) -> u64 {
         self.first.load(Ordering::Acquire)
     }
 
-    /// The first block that other orderers may count on.
+    /// The first block that other orderers may expect to fetch from here. It is above [`Ledger::first`] while a pruning
+    /// is announced.
     #[must_use]
     pub fn first_offered(&self) -> u64 {
         // Read `offered_from` before `first`: an announcement is withdrawn only after its pruning has raised `first`.
@@ -80,7 +82,7 @@ impl Ledger {
         self.state().index.records_in(BASE_SEGMENT).iter().map(|(.., place)| u64::from(place.len)).sum()
     }
 
-    /// The statement that was given with the last pruning.
+    /// The node's signed statement that was stored with the last pruning, if there was one.
     #[must_use]
     pub fn statement(&self) -> Option<Bytes> {
         self.statement.lock().unwrap_or_else(PoisonError::into_inner).clone()
@@ -92,16 +94,17 @@ impl Ledger {
         self.state().files.bytes()
     }
 
-    /// The block below which the ledger must be pruned so that its segments have at most so many bytes, or only the
-    /// last one is left.
+    /// The block below which the ledger must be pruned so that its segment files take at most `bytes_max` bytes, or
+    /// only the last segment is left.
     #[must_use]
     pub fn first_within(&self, bytes_max: u64) -> u64 {
         let state = self.state();
         state.index.first_in(state.files.first_segment_within(bytes_max))
     }
 
-    /// Drops the blocks below the certified block `first`, except those that lead to the configurations, and stores the
-    /// statement. Only whole segments free their space. Appends and reads go on meanwhile.
+    /// Drops the blocks below the certified block `first`, and stores the node's `statement` about that. Keeps the
+    /// config blocks, the block before each of them, and the block before `first`. Only whole segment files free their
+    /// space. Appends and reads go on meanwhile.
     ///
     /// After an error or a crash the ledger is either as it was or pruned.
     pub fn prune(&self, first: u64, statement: &[u8]) -> Result<(), PruneError> {
@@ -141,7 +144,7 @@ impl Ledger {
         if first <= height && self.header_hash(last.number)? != Some(last.header_hash) {
             return Err(LedgerError::Fork { number: last.number }.into());
         }
-        // The base must not be durable before the blocks that follow it.
+        // Sync the segments first. The file `pruned` must not become durable before the blocks that follow it.
         self.sync_files()?;
         let (first_segment, (disk, dir)) = {
             let mut state = self.state();
@@ -177,7 +180,8 @@ impl Ledger {
 
 type Found = Result<Option<Arc<StoredBlock>>, LedgerError>;
 
-/// The blocks that lead from block `last` to every config block up to it.
+/// The numbers of the blocks that pruning keeps: block `last`, every config block up to it, and the block before each
+/// config block, which names the previous one.
 fn numbers_to_keep(
     last: u64,
     read: impl Fn(u64) -> Result<Arc<StoredBlock>, LedgerError>,

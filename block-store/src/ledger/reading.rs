@@ -23,14 +23,15 @@ impl Ledger {
             None => {
                 let first = self.first();
                 let read = Stage::Ledger.within(|| self.read_from_files(number));
-                // Pruning may have emptied the file meanwhile.
+                // Retry if the ledger was pruned during the read, because pruning may have emptied the segment file.
                 if read.is_err() && self.first() != first {
                     return self.read(number);
                 }
                 if !read.as_ref().is_err_and(LedgerError::is_damage) {
                     return read;
                 }
-                // Read again in any case: this call or a concurrent one may have repaired a flipped bit.
+                // Try to repair a flipped bit, and read again whatever the result: a concurrent call may have done the
+                // repair.
                 self.correct(number, &mut self.state());
                 self.read_from_files(number).inspect_err(|error| self.note_damage(number, error, &mut self.state()))
             }
@@ -54,7 +55,7 @@ impl Ledger {
             Some(position) => Some((state.files.file(position.segment)?, self.locate(number, position, &state))),
             None => None,
         };
-        // Positions never change, so the files are read without the lock.
+        // Release the state lock before reading the files. A record stays at its position in a file that is open.
         drop(state);
         let encoded = files::read_at(&*block, &block_path, place)?.payload;
         let slot0 = match certificate {
@@ -62,7 +63,8 @@ impl Ledger {
             None => None,
         };
         let block = assemble(number, &encoded, slot0)?;
-        // The read succeeded, so the block is not lost: a disk may fail to read a sector only for a while.
+        // The read succeeded, so take the block off the list of damaged ones: a disk may fail to read a sector only for
+        // a while.
         self.flaws().lost.remove(&number);
         // An uncertified block is not cached: it could replace the certified form that another thread is inserting.
         if !block.certified {
@@ -76,7 +78,8 @@ impl Ledger {
         Ok(Some(block))
     }
 
-    /// Accepts a block under a used number only if its header equals the stored block's, or the stored block is pruned.
+    /// Handles an append under a block number that the ledger has already. Succeeds only if the headers are equal, or
+    /// the stored block is pruned or too damaged to compare.
     pub(super) fn accept_again(&self, block: &StoredBlock) -> Result<(), LedgerError> {
         let stored = self.read(block.number);
         if self.is_mending && stored.as_ref().is_err_and(LedgerError::is_damage) {
@@ -90,7 +93,7 @@ impl Ledger {
         }
     }
 
-    /// Reads a block without its certificate while the caller holds the state lock, as `certify` must.
+    /// Reads a block for [`Ledger::certify`], which already holds the state lock. The block's certificate is not read.
     pub(super) fn read_entry(
         &self,
         state: &mut State,

@@ -1,7 +1,8 @@
-//! Builds the index when a ledger is opened. It reads only the segments that have no summary.
+//! Builds the index when a ledger is opened. It reads only the segment files that have no summary (index file).
 //!
-//! A torn tail of the last segment is cut off and reported. Anything else that is wrong stops the opening with the name
-//! of the file and the offset: continuing would lose blocks that were durable (fabric-channel/CONTRACT.md#ledger).
+//! An incomplete write at the end of the last segment is cut off and reported. Anything else that is wrong stops the
+//! opening with the name of the file and the offset: continuing would lose blocks that were durable
+//! (fabric-channel/CONTRACT.md#ledger).
 //!
 //! Bytes that no sync is known to have covered are written again before they count, see [`write_again`].
 
@@ -22,7 +23,7 @@ use super::segment::{self, BadRecord, HEAD_BYTES, Head, HeadError, Kind, PRUNED_
 use super::summary::{self, Summary};
 use super::{LedgerError, Tip};
 
-/// The files of a ledger, its index, and its statement if it is pruned.
+/// What opening a ledger finds: its files, its index, and the node's signed statement about the last pruning, if any.
 pub(super) type Recovered = (Files, Index, Option<Bytes>);
 
 /// Reads the ledger on this disk, which may be empty; errors name `dir` as its location.
@@ -32,7 +33,8 @@ pub(super) fn recover(disk: Arc<dyn Disk>, dir: &Path, segment_bytes: u64) -> Re
     let (first, base, statement) = match Base::load(&*disk, dir)? {
         None => (0, None, None),
         Some(Base { file, dropped, last, kept, statement }) => {
-            // A crash may have interrupted the pruning, even before the base's name was durable.
+            // Repeat the last steps of the pruning. A crash may have interrupted them, even before the rename of the
+            // file `pruned` was durable.
             disk.sync_names()?;
             base::mark(&*disk, dir, &dropped)?;
             base::sweep(&*disk, &dropped)?;
@@ -50,8 +52,8 @@ pub(super) fn recover(disk: Arc<dyn Disk>, dir: &Path, segment_bytes: u64) -> Re
     Ok((Files::new(disk, dir.to_owned(), segment_bytes, tail)?.after(base, lengths), index, statement))
 }
 
-/// Indexes a full segment, from its summary if possible, and returns its length. A segment without a valid summary is
-/// read and gets one.
+/// Adds a full segment to the index, from its summary (index file) if possible, and returns its length. A segment
+/// without a valid summary is read and gets one.
 fn recover_full(disk: &dyn Disk, dir: &Path, number: u32, index: &mut Index) -> Result<u64, LedgerError> {
     let file = disk.open(&segment::segment_name(number))?;
     let (path, len) = (dir.join(segment::segment_name(number)), file.len()?);
@@ -94,7 +96,7 @@ pub(super) fn recover_last(disk: &dyn Disk, dir: &Path, number: u32, index: &mut
         warn!(file = %path.display(), offset = end, bytes = len - end, "cut off the torn tail that a crash left in a ledger");
         file.truncate(end)?;
     }
-    // The segment is appended to again, so a summary from when it was full is stale.
+    // Delete any index file from when this segment was full. It becomes stale once records are appended again.
     summary::forget(disk, number)?;
     write_again(&*file, synced, end)?;
     // The segment's directory entry may not be durable either.
@@ -102,7 +104,8 @@ pub(super) fn recover_last(disk: &dyn Disk, dir: &Path, number: u32, index: &mut
     Ok(Tail { head, file, len: end, summary })
 }
 
-/// True if a crash interrupted the segment's creation. Its head is made durable before any record is written.
+/// Whether a crash interrupted the creation of this segment file, so that its header is incomplete or all zeros. Such a
+/// file has no records, because the header is synced first.
 pub(super) fn is_begun_only(file: &dyn DiskFile, len: u64) -> Result<bool, DiskError> {
     let mut head = [0; HEAD_BYTES];
     if len == HEAD_BYTES as u64 {
@@ -111,13 +114,13 @@ pub(super) fn is_begun_only(file: &dyn DiskFile, len: u64) -> Result<bool, DiskE
     Ok(len < HEAD_BYTES as u64 || len == HEAD_BYTES as u64 && head == [0; HEAD_BYTES])
 }
 
-/// How far the records of a segment were read.
+/// The result of scanning the records of a segment file.
 struct Scan {
-    /// The end of the last valid record.
+    /// The offset at which the last valid record ends.
     end: u64,
     /// The offset up to which a `Synced` record shows that the file was durable.
     synced: u64,
-    /// The invalid record at `end`, if any.
+    /// Why the scan stopped before the end of the file, if it did.
     bad: Option<BadRecord>,
 }
 

@@ -1,8 +1,9 @@
 //! Keeps a damaged ledger in use, and repairs it record by record (docs/internals/damage.md).
 //!
-//! Nothing is discarded before its replacement is here. A single flipped bit is corrected, because the checksum says
-//! which one it is. Any other damage costs the blocks that it has hit: they are [lost](Ledger::lost), all others are
-//! served, and [`Ledger::mend`] stores replacements. A repaired ledger has the formats of one that never was damaged.
+//! No damaged data is discarded before its replacement is stored. A single flipped bit is corrected, because the
+//! checksum says which one it is. Any other damage costs the blocks that it has hit: they are [lost](Ledger::lost), all
+//! others are served, and [`Ledger::mend`] stores replacements. A repaired ledger has the formats of one that never was
+//! damaged.
 
 mod bit;
 pub(super) mod flaws;
@@ -33,8 +34,8 @@ impl Ledger {
         Ok(ledger)
     }
 
-    /// Opens a possibly damaged ledger on any disk, with every intact block. Unlike [`Ledger::open_mending`], it takes
-    /// no blocks back from `damaged-*` files.
+    /// Opens a possibly damaged ledger on any disk, with every intact block. Unlike [`Ledger::open_mending`], it
+    /// imports no blocks from the `damaged-*` files that an earlier repair has set aside.
     pub fn open_mending_on(disk: Arc<dyn Disk>, dir: &Path, options: LedgerOptions) -> Result<Self, LedgerError> {
         let (segment_bytes, mut flaws) = (options.segment_bytes.min(LEDGER_SEGMENT_BYTES), Flaws::default());
         disk.remove(rewrite::NEW)?;
@@ -48,8 +49,8 @@ impl Ledger {
         Ok(ledger)
     }
 
-    /// Opens the ledger after reading every byte of it. Removes the summaries to force that, so `disk` should be an
-    /// overlay that keeps changes in memory.
+    /// Opens the ledger after reading every byte of it. Deletes the segments' index files to force that, so `disk`
+    /// should be an overlay that keeps changes in memory.
     pub fn open_thoroughly(disk: Arc<dyn Disk>, dir: &Path) -> Result<Self, LedgerError> {
         for number in disk.list()?.iter().filter_map(|name| super::segment::segment_number(name)) {
             summary::forget(&*disk, number)?;
@@ -65,13 +66,15 @@ impl Ledger {
         DamageReport { damage, ..report }
     }
 
-    /// Counts the repair of a file that belongs to this ledger and lies elsewhere.
+    /// Adds one to the repairs in the damage report, for a file of this channel outside the ledger, such as its join
+    /// block.
     pub fn note_repair(&self) {
         self.flaws().repairs += 1;
     }
 
-    /// Counts a repair if the ledger is below `former`, a height that it once had: the ledger's own files cannot show
-    /// that their end is gone. A ledger with a backlog does not count, because it was still being filled.
+    /// Logs and counts the loss of the newest blocks if the ledger is below `former`, a height that it once had. The
+    /// ledger's own files cannot show that their end is gone. A ledger with blocks queued behind a gap is exempt,
+    /// because it was still being filled.
     pub fn note_former_height(&self, former: u64) {
         let state = self.state();
         let (height, dir) = (state.index.height(), state.files.place().1);
@@ -81,8 +84,8 @@ impl Ledger {
         }
     }
 
-    /// Notes that joining the channel has created this ledger, so that any recorded former height belongs to an earlier
-    /// ledger.
+    /// Records that joining the channel has created this ledger. [`Ledger::note_former_height`] then reports no loss,
+    /// because any earlier height belongs to another ledger.
     pub fn note_created_by_join(&self) {
         self.flaws().is_begun_anew = true;
     }
@@ -100,19 +103,20 @@ impl Ledger {
         self.flaws().cut_at
     }
 
-    /// Makes the damage report say that the ledger has lost its newest blocks, until it has all that it expects. `why`
-    /// gives cause and remedy.
+    /// Makes the damage report say that the ledger has lost its newest blocks, until all missing blocks are stored
+    /// again. `why` gives cause and remedy.
     pub fn note_shortfall(&self, why: String) {
         self.flaws().shortfall = Some(why);
     }
 
-    /// Is a shortfall from [`Ledger::note_shortfall`] still being reported?
+    /// Whether the damage report still says that the ledger has lost its newest blocks. See [`Ledger::note_shortfall`].
     #[must_use]
     pub fn has_shortfall(&self) -> bool {
         self.flaws().shortfall.is_some()
     }
 
-    /// An in-memory copy of this ledger that is pruned below block `first`, and takes that block next.
+    /// Makes an in-memory ledger with only what pruning below block `first` would keep of this one. Block `first` can
+    /// be appended to it next.
     pub fn copy_below(&self, first: u64) -> Result<Self, PruneError> {
         let copy = Self::open_on(Arc::new(MemDisk::default()), Path::new("memory"), LedgerOptions::default())?;
         copy.rebase(first, |number| self.read(number), b"")?;
@@ -130,19 +134,19 @@ impl Ledger {
         flaws::runs(self.flaws().lost.range(self.first()..).copied())
     }
 
-    /// If the file with the blocks that pruning has kept is damaged: the first block that the ledger will have once
-    /// [`Ledger::begin_after`] has replaced that file. No block is dropped by the replacement.
+    /// `None` unless the file `pruned`, with the old blocks that pruning has kept, is damaged. Otherwise the ledger's
+    /// first block once [`Ledger::begin_after`] has replaced that file. The replacement drops no block.
     #[must_use]
     pub fn first_after_repair(&self) -> Option<u64> {
         let state = self.state();
         let (first, is_damaged) = (state.index.first(), self.flaws().files.contains_key(&BASE_SEGMENT));
-        // If the block before our first is lost, other nodes need not have it either. Our first block then takes its
-        // place in the base.
+        // If the block before our first is lost, other nodes may have pruned it too. Then start one block later, and
+        // move our present first block into the file `pruned`.
         is_damaged.then(|| first + u64::from(state.index.find(first.saturating_sub(1)).is_none()))
     }
 
-    /// The header hash of block `number`. If that block is damaged, the hash comes from the tip or from the next
-    /// block's header. `None` if there is no source.
+    /// The header hash of block `number`. If that block is damaged, the hash comes from the index, for the newest
+    /// block, or from the next block's header. `None` if the block is not stored or neither has the hash.
     pub fn header_hash(&self, number: u64) -> Result<Option<[u8; 32]>, LedgerError> {
         match self.read(number) {
             Err(error) if error.is_damage() => {}
@@ -182,8 +186,8 @@ impl Ledger {
         }
     }
 
-    /// The position from which to read a record of block `number`. A [lost](Position::lost) record has none, so it gets
-    /// an offset for the error message: that of the first damage after the preceding intact block.
+    /// Returns `place`, unless it is the placeholder of a [lost](Position::lost) record of block `number`. That gets an
+    /// offset for the error message: the start of the first damage after the preceding intact block.
     pub(super) fn locate(&self, number: u64, place: Position, state: &State) -> Position {
         if place.len > 0 {
             return place;
@@ -197,7 +201,8 @@ impl Ledger {
         Position { offset: start.unwrap_or(from) as u32, ..place }
     }
 
-    /// Notes which records of a block cannot be read.
+    /// After a failed read of block `number`, finds out whether the block or its certificate is damaged, and schedules
+    /// that for repair.
     pub(super) fn note_loss(&self, number: u64, error: &LedgerError, state: &mut State) {
         if self.flaws().lost.contains(&number) {
             return;
@@ -222,6 +227,6 @@ fn places(state: &State, number: u64) -> Vec<Position> {
     state.index.find(number).iter().flat_map(|entry| std::iter::once(entry.block).chain(entry.certificate)).collect()
 }
 
-/// How far `locate` searches for an intact block, since it holds the ledger's lock. Deeper in a run of lost blocks, an
-/// error names the file's first damage.
+/// How many blocks `locate` goes back to find the offset of damage, while it holds the ledger's lock. Deeper in a run
+/// of lost blocks, an error names the file's first damage instead.
 const LOOK_BACK_BLOCKS_MAX: usize = 1024;

@@ -1,12 +1,13 @@
 //! The message in which a block is delivered: a gRPC frame around `DeliverResponse{block}`.
 //!
-//! The head of the message directly precedes the block in one buffer, so all streams send the same bytes and no block
-//! is encoded twice. `block` is field 2 of `DeliverResponse` (fabric-channel/CONTRACT.md#field-numbers).
+//! The framing directly precedes the block in one buffer, so all Deliver streams send the same bytes and no block is
+//! encoded twice. `block` is field 2 of `DeliverResponse` (fabric-channel/CONTRACT.md#field-numbers).
 
 use bytes::{BufMut, Bytes, BytesMut};
 use prost::encoding::{encode_varint, encoded_len_varint};
 
-/// Builds the message of the encoded block that `pieces` make up. The block is the end of the message.
+/// Builds the gRPC-framed `DeliverResponse` for the encoded block that `pieces` make up. The block's bytes are the
+/// suffix of the result.
 pub(super) fn block_message(pieces: &[&[u8]]) -> Bytes {
     let block_len: usize = pieces.iter().map(|piece| piece.len()).sum();
     let mut out = BytesMut::with_capacity(HEAD_BYTES_MAX + block_len);
@@ -17,7 +18,7 @@ pub(super) fn block_message(pieces: &[&[u8]]) -> Bytes {
     out.freeze()
 }
 
-/// The bytes of the gRPC message that precede a block of this length.
+/// The gRPC and protobuf framing that precedes a block of this length in a Deliver response.
 pub(super) fn message_head(block_len: usize) -> Bytes {
     let mut out = BytesMut::with_capacity(HEAD_BYTES_MAX);
     put_head(&mut out, block_len);

@@ -1,10 +1,11 @@
 //! The format of segment files.
 //!
-//! A file `blocks-NNNNNN.seg` begins with a head (magic, format version, its number, a salt) and holds records
-//! `{u32 len, u32 crc32c, u8 kind, u64 number, bytes}`, integers big-endian; `len` and the checksum cover everything
-//! from the kind on. After every sync a record of kind `Synced` says up to where the file had become durable. A bad
-//! record past that offset is a torn tail, which a crash may leave. A bad record before it is damage: durable bytes
-//! have changed. The salt, unknown to clients, keeps the content of a block from posing as a `Synced` record.
+//! A file `blocks-NNNNNN.seg` begins with a head (magic, format version, its number, a salt) and holds records `{u32
+//! len, u32 crc32c, u8 kind, u64 number, bytes}`, integers big-endian; `len` and the checksum cover everything from the
+//! kind on. After every sync a record of kind `Synced` says up to where the file had become durable. A bad record past
+//! that offset is a torn tail, which a crash may leave. A bad record before it is damage: durable bytes have changed.
+//! The random salt, which `Synced` records repeat and clients do not know, keeps the content of a block from posing as
+//! a `Synced` record.
 //!
 //! Version 1 has the kinds 1 to 3 ([`Kind`]). Version 2 adds kind 4 ([`PACKED_BLOCK`]): a block in its [`packed`] form.
 //! A ledger may have segments of both versions. Version 3 is a head alone, in place of a segment 0 that was pruned.
@@ -20,27 +21,28 @@ use replica_host::disk::{Disk, DiskError, DiskFile};
 use super::packed;
 use crate::limits::LEDGER_RECORD_BYTES_MAX;
 
-/// The first bytes of a segment.
+/// The file header of a segment, one of the files in which a ledger stores its blocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Head {
-    /// Position of the file in the ledger, from 0.
+    /// The segment's number among the ledger's files, from 0.
     pub number: u32,
-    /// Random, so that no client can forge a `Synced` record inside a block.
+    /// Random bytes that every `Synced` record of this file repeats, so that no client can forge such a record inside a
+    /// block.
     pub salt: [u8; SALT_BYTES],
-    /// Whether the segment may hold packed blocks. It then has version 2, so that a release without packing stops at
-    /// the head.
+    /// Whether the segment may hold packed (compressed) blocks. It then has format version 2, so that a release without
+    /// packing refuses the file.
     pub is_packed: bool,
 }
 
 impl Head {
-    /// A head for a new file.
+    /// The header for a new segment file, with a fresh random salt.
     pub fn new(number: u32) -> io::Result<Self> {
         let mut salt = [0; SALT_BYTES];
         rand::fill(&mut salt).map_err(|_| io::Error::other("the random generator failed"))?;
         Ok(Self { number, salt, is_packed: false })
     }
 
-    /// The bytes at the start of the file.
+    /// Encodes the header, with the format version that the segment's records need.
     pub fn encode(&self) -> Vec<u8> {
         self.encode_as(if self.is_packed { FORMAT_VERSION } else { PLAIN_VERSION })
     }
@@ -75,7 +77,7 @@ impl Head {
     }
 }
 
-/// The head of a segment file, or why it has none.
+/// Reads the header of a segment file. The inner error says why its first bytes are not a valid header.
 pub(super) fn read_head(file: &dyn DiskFile) -> Result<Result<Head, HeadError>, DiskError> {
     let mut bytes = [0; HEAD_BYTES];
     file.read_at(0, &mut bytes)?;
@@ -92,15 +94,18 @@ pub(super) enum HeadError {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// The record's number is the block's, and its payload is the encoded block.
+    /// A block. The record's number is the block's, and its payload is the encoded block.
     Block = 1,
-    /// The record's number is the block's, and its payload is the content of the block's SIGNATURES slot.
+    /// The signatures that certify a block. The record's number is the block's, and its payload is the content of the
+    /// block's SIGNATURES slot.
     Certificate = 2,
-    /// The record's number is the offset up to which the file is durable, and its payload is the segment's salt.
+    /// A marker that is written after a sync. The record's number is the offset up to which the file is durable, and
+    /// its payload is the random salt from the file's header.
     Synced = 3,
 }
 
-/// The tag of a [`Kind::Block`] record whose payload is [`packed`]. Readers get the unpacked block.
+/// The kind byte on disk of a block record whose payload is [`packed`] (compressed). Readers get it unpacked, as a
+/// [`Kind::Block`].
 pub(super) const PACKED_BLOCK: u8 = 4;
 
 /// A record of a segment. The meaning of `number` and `payload` depends on the [`Kind`].
@@ -111,7 +116,7 @@ pub(super) struct Record {
     pub payload: Bytes,
 }
 
-/// Where a record is.
+/// Where a record is stored: the number of its segment file, and its offset and length there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Position {
     pub segment: u32,
@@ -156,7 +161,7 @@ fn record_head(tag: u8, number: u64, payload: &[u8]) -> [u8; RECORD_OVERHEAD_BYT
     head
 }
 
-/// Reads the tag of the record at `offset`, unchecked.
+/// Reads the kind byte of the record at `offset`, without verifying the record's checksum.
 pub(super) fn read_tag(file: &dyn DiskFile, offset: u64) -> Result<u8, DiskError> {
     let mut tag = [0];
     file.read_at(offset + LENGTH_AND_CHECKSUM_BYTES as u64, &mut tag)?;
@@ -185,7 +190,8 @@ pub(super) fn parse(bytes: &[u8]) -> Result<(Record, usize), BadRecord> {
     Ok((decode_content(content, (&bytes[4..]).get_u32())?, len))
 }
 
-/// The whole length that the record at the start of these bytes claims, if they can hold it.
+/// The length that the record at the start of `bytes` declares, including its length and checksum fields. `None` if
+/// that length is impossible or exceeds `bytes`.
 pub(super) fn declared_len(bytes: &[u8]) -> Option<usize> {
     let len = LENGTH_AND_CHECKSUM_BYTES + u32::from_be_bytes(*bytes.first_chunk()?) as usize;
     (RECORD_OVERHEAD_BYTES..=bytes.len().min(LEDGER_RECORD_BYTES_MAX + RECORD_OVERHEAD_BYTES))
@@ -218,7 +224,7 @@ impl<R: Read> Scanner<R> {
         Self { input, offset: HEAD_BYTES as u64, end }
     }
 
-    /// Where the next record begins.
+    /// The offset in the file at which the next record begins.
     pub fn offset(&self) -> u64 {
         self.offset
     }
@@ -259,13 +265,13 @@ pub(super) fn scanner(file: Arc<dyn DiskFile>, len: u64) -> Scanner<impl Read> {
 /// Reads the records of a segment file of `len` bytes, starting with the record at `offset`.
 pub(super) fn scanner_from(file: Arc<dyn DiskFile>, offset: u64, len: u64) -> Scanner<impl Read> {
     let input = Input { file, offset, end: len };
-    // Allocate no more than the file's length: the buffer is zeroed before use, and most ledgers of a node with many
+    // Make the read buffer no larger than the file: it is zeroed before use, and most ledgers of a node with many
     // channels are small.
     let buffer = READ_BYTES.min(len as usize);
     Scanner { offset, ..Scanner::new(BufReader::with_capacity(buffer, input), len) }
 }
 
-/// A file from some offset on.
+/// A [`Read`] over a segment file, from `offset` to `end`.
 struct Input {
     file: Arc<dyn DiskFile>,
     offset: u64,
@@ -281,7 +287,7 @@ impl Read for Input {
     }
 }
 
-/// Why there is no good record at a place.
+/// Why no valid record could be read at an offset of a segment file.
 #[derive(Debug)]
 pub(super) enum BadRecord {
     /// The file could not be read.
@@ -314,22 +320,22 @@ pub(super) fn synced_up_to(tail: &[u8], head: &Head) -> u64 {
     greatest
 }
 
-/// The name of a segment.
+/// The file name of a segment, such as `blocks-000003.seg`.
 pub(super) fn segment_name(number: u32) -> String {
     format!("{PREFIX}{number:06}{SUFFIX}")
 }
 
-/// The number in the name of a segment.
+/// Parses the segment number from a file name. `None` for any other file.
 pub(super) fn segment_number(name: &str) -> Option<u32> {
     let digits = name.strip_prefix(PREFIX)?.strip_suffix(SUFFIX)?;
     let is_ours = digits.len() >= 6 && digits.bytes().all(|byte| byte.is_ascii_digit());
     if is_ours { digits.parse().ok() } else { None }
 }
 
-/// Creates a segment whose head is durable, and the directory entry with it.
+/// Creates a segment file with this header, and syncs both the file and its directory entry.
 pub(super) fn create_segment(disk: &dyn Disk, head: &Head) -> Result<Arc<dyn DiskFile>, DiskError> {
     let name = segment_name(head.number);
-    // A crash may have left an incomplete file of this name.
+    // Remove any incomplete segment file that a crash has left under this name.
     disk.remove(&name)?;
     let file = disk.create(&name)?;
     file.write_at(0, &head.encode())?;
@@ -360,15 +366,16 @@ const READ_BYTES: usize = 1024 * 1024;
 const PREFIX: &str = "blocks-";
 const SUFFIX: &str = ".seg";
 const MAGIC: &[u8; 8] = b"ordblock";
-/// The file with what a pruned ledger keeps of its dropped segments.
+/// The name of the file with the old blocks that a pruned ledger keeps, such as its config blocks.
 pub(super) const BASE_NAME: &str = "pruned";
-/// The pseudo segment number of the base file in a [`Position`].
+/// The pseudo segment number by which a [`Position`] refers to the file `pruned`.
 pub(super) const BASE_SEGMENT: u32 = u32::MAX;
-/// The version of the head that replaces segment 0, at which releases without pruning stop.
+/// The format version in the bare header that replaces segment 0 of a pruned ledger. Releases without pruning refuse
+/// it.
 pub(super) const PRUNED_VERSION: u32 = 3;
 /// The latest format of segments that hold records.
 const FORMAT_VERSION: u32 = 2;
-/// The format without packed blocks.
+/// The format version of segments that hold no packed (compressed) blocks.
 const PLAIN_VERSION: u32 = 1;
 /// Length of [`Head::salt`].
 pub(super) const SALT_BYTES: usize = 16;
@@ -377,7 +384,7 @@ pub(super) const HEAD_BYTES: usize = 8 + 4 + 4 + SALT_BYTES + 4;
 pub(super) const LENGTH_AND_CHECKSUM_BYTES: usize = 8;
 /// The size of a record's kind and number.
 const CONTENT_HEAD_BYTES: usize = 9;
-/// What a record takes beside its payload.
+/// The bytes of a record besides its payload: length, checksum, kind and number.
 pub(super) const RECORD_OVERHEAD_BYTES: usize = LENGTH_AND_CHECKSUM_BYTES + CONTENT_HEAD_BYTES;
 
 #[cfg(test)]

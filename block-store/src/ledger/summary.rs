@@ -18,14 +18,15 @@ use super::block::decode_header;
 use super::index::Index;
 use super::segment::{Head, Kind, Position, Record, SALT_BYTES};
 
-/// The records of one segment, in order.
+/// The content of a segment's index file: the kind, block number and position of each block and certificate, in order.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Summary {
     blocks: Option<Ends>,
     records: Vec<(Kind, u64, Position)>,
 }
 
-/// The hashes that chain a segment's blocks to those around them.
+/// The previous hash of a segment's first block, and the header hash of its last. They link the segment to its
+/// neighbours.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Ends {
     previous_hash: [u8; 32],
@@ -49,8 +50,8 @@ impl Summary {
         self.records.push((record.kind, record.number, position));
     }
 
-    /// Adds the summarised records to `index`, except those of pruned blocks. Returns false, and changes nothing, if
-    /// they do not continue the index.
+    /// Adds the segment's records to the ledger's in-memory `index`, except those of pruned blocks. Returns false, and
+    /// changes nothing, if they do not continue that index.
     pub fn enter(&self, index: &mut Index) -> bool {
         let (first, mut height) = (index.first(), index.height());
         let records = || self.records.iter().filter(|(_, number, _)| *number >= first);
@@ -79,14 +80,14 @@ impl Summary {
         true
     }
 
-    /// Writes the summary beside its segment of `segment_bytes` bytes.
+    /// Writes the `.idx` file for the segment with this header and a length of `segment_bytes`.
     pub fn store(&self, disk: &dyn Disk, head: &Head, segment_bytes: u64) -> Result<(), DiskError> {
         let name = name(head.number);
         disk.remove(&name)?;
         disk.create(&name)?.write_at(0, &self.encode(head, segment_bytes))
     }
 
-    /// Reads the summary of the segment with this head and length, if it is intact.
+    /// Reads the `.idx` file of the segment with this header and length. `None` if it is missing, damaged or stale.
     pub fn load(disk: &dyn Disk, head: &Head, segment_bytes: u64) -> Option<Self> {
         let file = disk.open(&name(head.number)).ok()?;
         let mut bytes = vec![0; usize::try_from(file.len().ok()?).ok().filter(|len| *len <= BYTES_MAX)?];
@@ -149,7 +150,7 @@ impl Summary {
     }
 }
 
-/// Removes a summary, so that the next start reads the segment.
+/// Deletes a segment's `.idx` file, so that the next start reads and verifies the segment itself.
 pub(super) fn forget(disk: &dyn Disk, segment: u32) -> Result<(), DiskError> {
     disk.remove(&name(segment))
 }
@@ -163,6 +164,6 @@ const VERSION: u32 = 1;
 const HEAD_BYTES: usize = 8 + 4 + SALT_BYTES + 8;
 const ENDS_BYTES: usize = 1 + 2 * 32;
 const ENTRY_BYTES: usize = 1 + 8 + 4 + 4;
-/// The most bytes of a summary file. Enough for the fullest segment, since even the smallest record is longer than its
-/// entry.
+/// The size limit of a segment's `.idx` file. Enough for the fullest segment, since even the smallest record is longer
+/// than its index entry.
 const BYTES_MAX: usize = 2 * crate::limits::LEDGER_SEGMENT_BYTES as usize;

@@ -1,7 +1,7 @@
 //! Accounts for the memory of all blocks, cached or not.
 //!
-//! The cache bounds its own blocks. The others are held by streams whose clients have not read them yet: each stream
-//! may hold one, for hours.
+//! The cache bounds its own blocks. The others are held by Deliver streams whose clients have not read them yet: each
+//! stream may hold one, for hours.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -13,7 +13,7 @@ use crate::limits::HELD_BLOCKS_BYTES_MAX;
 pub(super) struct Weight(usize);
 
 impl Weight {
-    /// Counts a block of this size.
+    /// Adds a block of `bytes` bytes, plus a fixed overhead, to the process's total of blocks in memory.
     pub fn new(bytes: usize) -> Self {
         let weight = bytes + BLOCK_OVERHEAD_BYTES;
         IN_MEMORY.fetch_add(weight, Ordering::Relaxed);
@@ -31,7 +31,8 @@ impl Drop for Weight {
     }
 }
 
-/// True if streams hold so much memory that they should send further blocks in pieces.
+/// Whether the blocks that only slow Deliver streams keep in memory exceed their limit. Further blocks should then be
+/// read and sent in pieces.
 #[must_use]
 pub fn is_too_much_held() -> bool {
     IN_MEMORY.load(Ordering::Relaxed).saturating_sub(MEMORY.used()) > HELD_BLOCKS_BYTES_MAX

@@ -19,13 +19,15 @@ pub struct WeakPolicy {
     enough: usize,
 }
 
-/// The weakness of a channel's policy, if its consenters tolerate a malicious node that its peers would not.
+/// Finds out whether so few signatures satisfy the channel's BlockValidation that the malicious nodes which the group
+/// tolerates could deceive peers.
 #[must_use]
 pub fn weak_policy(config: &ChannelConfig) -> Option<WeakPolicy> {
     let consenters = config.consenters().len();
     let tolerated = consenters.saturating_sub(1) / 3;
     let enough = config.block_policy().policy().fewest_signers()?;
-    // Two or three consenters tolerate no malicious node. If one signature suffices, they are less safe than one.
+    // Two or three consenters tolerate no malicious node, but one signature still counts as too few: any of them could
+    // then deceive peers, which is less safe than a single consenter.
     (consenters > 1 && enough <= tolerated.max(1)).then_some(WeakPolicy { consenters, enough })
 }
 
@@ -39,8 +41,8 @@ pub fn weak_policy_warning(config: &ChannelConfig, known: Known<'_>) -> Option<S
 }
 
 impl WeakPolicy {
-    /// How to strengthen the policy. A new policy is proposed, in the syntax of `configtxgen`, only if the real signers
-    /// satisfy it.
+    /// Advice on how to strengthen BlockValidation. It proposes a policy, in the syntax of `configtxgen`, only if the
+    /// consenters' real identities satisfy that policy.
     #[must_use]
     pub fn advice(&self, config: &ChannelConfig, signers: &Signers) -> String {
         let consenters = ValidatedConsenters::plain(config, signers);
@@ -58,7 +60,8 @@ impl WeakPolicy {
         if signers.len() < self.consenters {
             return "a better policy is named here once each consenter has a valid identity of its own".to_owned();
         }
-        // Each entry takes the first signature that fits, so `.orderer` entries must come before `.member` entries.
+        // Fabric gives each principal of a policy the first signature that fits, so `.orderer` principals must come
+        // before `.member` principals.
         signers.sort_by_key(|signer| signer.is_orderer() != Some(true));
         let entries = signers.iter().map(|signer| {
             let role = if signer.is_orderer() == Some(true) { "orderer" } else { "member" };

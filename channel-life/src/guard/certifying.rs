@@ -1,4 +1,4 @@
-//! Whether the consenters can certify blocks, by what this node has learnt of their signers.
+//! Checks that the consenters can certify blocks after an update, using the signing identities that they have shown.
 
 use blockcutter::update_rule::consenters::{ValidatedConsenter, ValidatedConsenters};
 use fabric_channel::group_marks::MarkError;
@@ -9,10 +9,12 @@ use prost::Message as _;
 
 use super::{Known, Refusal};
 
-/// Refuses an update as undecided if it affects the signers, and blocks would afterwards need a signer that is not
-/// known yet. A new consenter cannot report its identity, so it is checked when its node joins.
+/// Refuses an update for the time being if it changes whose signatures count, and blocks would afterwards need a
+/// consenter whose signing identity is not known yet. A new consenter cannot report its identity, so it is checked when
+/// its node joins.
 pub(super) fn check_known(now: &ValidatedConsenters<'_>, then: &ValidatedConsenters<'_>) -> Result<(), Refusal> {
-    // A consenter mapping may name a key that no node has. That does no harm until another signer is lost.
+    // The configuration may name a consenter key that no node has. That does no harm until another signer is lost, so
+    // only then must the consenters have shown that they hold their keys.
     let loses_signer = then.invalid().any(|(it, _)| now.invalid().all(|(old, _)| old.pinned_key() != it.pinned_key()));
     let is_unproven = |it: &Consenter| loses_signer && now.signers.is_listening() && !now.signers.has_met(it);
     let is_awaited = |member: &&ValidatedConsenter<'_>| match &member.signer {
@@ -21,7 +23,8 @@ pub(super) fn check_known(now: &ValidatedConsenters<'_>, then: &ValidatedConsent
     };
     let awaited = then.members.iter().filter(is_awaited).map(|member| member.consenter);
     let awaited: Vec<u32> = awaited.filter(|it| now.has(it)).map(|it| it.id).collect();
-    // An earlier check has covered configurations that cannot certify even with the awaited consenters.
+    // Pass if the signers do not change, or if blocks do not depend on the consenters with unknown identities. An
+    // earlier check has refused configurations that cannot certify even with them.
     if (!loses_signer && has_same_signers(now, then)) || !then.needs(&awaited) {
         return Ok(());
     }
@@ -36,8 +39,8 @@ pub(super) fn undecided(question: &str, awaited: &[u32]) -> Refusal {
     ))
 }
 
-/// Checks that blocks are valid after a move even without the consenters `ids`, which have not shown their keys.
-/// `reasons` go into the error.
+/// Checks that blocks are valid after a change of consenters even without the consenters `ids`, which have not shown
+/// their keys. `reasons` go into the error.
 ///
 /// A key that a node is yet to get looks like a wrong key. If blocks needed a wrong key, the block that corrects it
 /// would need it too, because peers verify that block under this configuration.
@@ -63,7 +66,8 @@ pub(crate) fn check_without(
 /// the nodes have. Such nodes would not be members.
 pub(super) fn check_migration(now: &ValidatedConsenters<'_>, then: &ValidatedConsenters<'_>) -> Result<(), Refusal> {
     let (false, true, Some(view)) = (now.is_bft(), then.is_bft(), &then.view) else { return Ok(()) };
-    // `None` while the node has not shown its identity. A new node cannot show it, and passes.
+    // Whether a node signs with the key that the new consenter mapping gives it. `None` while the node has not shown
+    // its identity. A new node cannot show it, and passes.
     let has_named_key = |consenter: &Consenter| {
         let is_node = |old: &&Consenter| old.pinned_key() == consenter.server_tls_cert.spki_der();
         let Some(old) = now.config.consenters().iter().find(is_node) else { return Some(true) };
@@ -94,7 +98,8 @@ pub(super) fn check_migration(now: &ValidatedConsenters<'_>, then: &ValidatedCon
 /// Other wrong keys can be detected only by asking the nodes.
 pub(super) fn check_authorities(now: &ValidatedConsenters<'_>, then: &ValidatedConsenters<'_>) -> Result<(), Refusal> {
     let names_authority = |it: &Consenter| it.server_tls_cert.is_ca() || it.client_tls_cert.is_ca();
-    // Where nodes use self-signed certificates, each of them is a CA's certificate.
+    // Skip the check on type BFT, and if a present consenter has a CA's certificate already: where nodes use
+    // self-signed certificates, each is a CA's.
     if then.is_bft() || now.config.consenters().iter().any(names_authority) {
         return Ok(());
     }
@@ -119,8 +124,9 @@ pub(super) fn has_other_client_key(now: &ValidatedConsenters<'_>, consenter: &Co
     })
 }
 
-/// Refuses settings that ask for tentative blocks, if fewer real signers than a quorum satisfy BlockValidation. The
-/// check at execution does not know the real signers: it takes a consenter's organisation from its TLS certificate.
+/// Refuses shared settings that enable signing before the decision (tentative blocks), if fewer real signers than a
+/// quorum satisfy BlockValidation. The members' check after ordering does not know the real signers: it takes a
+/// consenter's organisation from its TLS certificate.
 pub(super) fn check_tentative(now: &ValidatedConsenters<'_>, then: &ValidatedConsenters<'_>) -> Result<(), Refusal> {
     let named = then.config.named_settings().filter(|named| Some(*named) != now.config.named_settings());
     let (true, Some(view)) = (named.is_some_and(|named| named.group().is_tentative()), &then.view) else {

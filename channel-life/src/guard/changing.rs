@@ -1,4 +1,4 @@
-//! Whether a configuration can be read and changed again.
+//! Checks that a channel can still be read, and its configuration updated again, after an update.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,8 +11,8 @@ use fabric_channel::{ChannelConfig, Msp, MspVersion, Policy};
 use super::Refusal;
 use super::certifying::undecided;
 
-/// Refuses an MSP definition that locks out a whole organisation by mistake. Its administrators could not undo the
-/// update.
+/// Refuses an MSP definition that locks out a whole organisation by mistake, because that organisation's administrators
+/// could not undo the update.
 pub(super) fn check_msps(current: &ChannelConfig, next: &ChannelConfig) -> Result<(), Refusal> {
     let causes = |config| unusable_lists(config).chain(wrong_hash_families(Some(current), config));
     let before: Vec<String> = causes(current).collect();
@@ -22,7 +22,8 @@ pub(super) fn check_msps(current: &ChannelConfig, next: &ChannelConfig) -> Resul
 
 /// One message for each MSP in which no member's signature, or no administrator's, can count.
 pub(super) fn locked_out(config: &ChannelConfig) -> impl Iterator<Item = String> {
-    // Older MSP versions have no admin OU. Such an MSP lists no administrator on purpose, and Fabric accepts it.
+    // Require an administrator only from MSP version 1.4.3 on. Older versions have no admin OU, so such an MSP lists no
+    // administrator on purpose, and Fabric accepts it.
     let needs_some = config.msps().iter().filter(|msp| msp.version() >= MspVersion::V1_4_3);
     let leaderless = needs_some.filter(|msp| !msp.can_have_admin()).map(no_administrator);
     unusable_lists(config).chain(wrong_hash_families(None, config)).chain(leaderless)
@@ -37,7 +38,8 @@ fn loses_administrators(current: &ChannelConfig, next: &ChannelConfig) -> Option
     let losers = next.msps().iter().filter(|msp| !is_administered(msp.id())).filter(had_some);
     let defined: BTreeMap<String, &Msp> =
         losers.flat_map(|msp| definitions(next, msp.id()).into_iter().map(move |key| (key, msp))).collect();
-    // Cached by policy, because one policy may govern all these MSPs.
+    // Cache for each `mod_policy` whether the remaining administrators can satisfy it, because one policy may govern
+    // many MSP definitions.
     let (mut found, mut verdicts) = (None, BTreeMap::new());
     let mut is_possible = |policy: &Policy| {
         let verdict = verdicts.entry(std::ptr::from_ref(policy));
@@ -51,7 +53,7 @@ fn loses_administrators(current: &ChannelConfig, next: &ChannelConfig) -> Option
     found.map(|msp| format!("nobody could take it back, because {}", no_administrator(msp)))
 }
 
-/// The keys of the values that define an MSP.
+/// The keys of the configuration values that define the MSP `msp_id`, such as `value /Channel/Orderer/Org1/MSP`.
 fn definitions(config: &ChannelConfig, msp_id: &str) -> Vec<String> {
     let orderers = config.orderer_organizations().iter().map(|(name, it)| ("Orderer", name, &it.msp_id));
     let application = config.bundle().application().into_iter().flat_map(|it| &it.organizations);
@@ -99,8 +101,8 @@ fn unusable_lists(config: &ChannelConfig) -> impl Iterator<Item = String> {
     })
 }
 
-/// Refuses an update as undecided if it affects Writers, and only a consenter with an unknown identity might satisfy
-/// that policy.
+/// Refuses an update for the time being if it affects the Writers policy, and only a consenter with an unknown identity
+/// might satisfy that policy afterwards.
 pub(super) fn check_known(now: &ValidatedConsenters<'_>, then: &ValidatedConsenters<'_>) -> Result<(), Refusal> {
     let is_shown = |consenters: &ValidatedConsenters<'_>| {
         satisfies(&consenters.only(|it| consenters.signers.of(it).is_some()), WRITERS)
@@ -119,7 +121,8 @@ pub(super) fn flaws(
     counts: &dyn Fn(&Policy) -> bool,
 ) -> impl Iterator<Item = String> {
     let config = consenters.config;
-    // On type etcdraft the nodes can be given other identities without an update.
+    // Only on type BFT is it a flaw that no consenter satisfies Writers. On type etcdraft the nodes can be given other
+    // identities without an update.
     let unwritable = || (consenters.is_bft() && !satisfies(consenters, WRITERS)).then(|| no_writer(config));
     let closed = |name| closed(config, name).filter(|_| access(config, name).1.is_none_or(counts));
     let unchangeable = unchangeable(config, None, Scope::Channel);

@@ -1,4 +1,4 @@
-//! Whether peers can find an orderer and trust it. Peers that cannot would never get the block that corrects this.
+//! Checks that peers can reach and trust an orderer. Peers that cannot would never get the block that corrects this.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,9 +7,9 @@ use fabric_channel::{ChannelConfig, Consenter, Msp};
 
 use super::Refusal;
 
-/// Refuses an update that removes the last route that peers can dial, or the last one known to lead to an orderer. This
-/// is not part of `update_rule`: what the peers' libraries accept may change, and an orderer may answer at any other
-/// address.
+/// Refuses an update that removes the last orderer endpoint that peers can dial and trust, or the last such endpoint at
+/// a consenter's address. The replicated `update_rule` does not check this: what the peers' libraries accept may
+/// change, and an orderer may answer at any other address.
 pub(super) fn check_routes(current: &ChannelConfig, next: &ChannelConfig) -> Result<(), Refusal> {
     let (before, after) = (Routes::of(current), Routes::of(next));
     let loses_last = |kind: fn(&Route<'_>) -> bool| before.has_trusted(kind) && !after.has_trusted(kind);
@@ -21,7 +21,8 @@ pub(super) fn check_routes(current: &ChannelConfig, next: &ChannelConfig) -> Res
     })
 }
 
-/// The first TLS authority that peers cannot load, and the first endpoint that they cannot dial.
+/// Messages about the first TLS CA certificate that peers cannot load, and the first orderer endpoint that they cannot
+/// dial.
 pub(super) fn misspelled(config: &ChannelConfig) -> impl Iterator<Item = String> {
     mislabelled(config).into_iter().chain(malformed(config))
 }
@@ -83,7 +84,7 @@ pub(super) fn stale_endpoints(current: &ChannelConfig, next: &ChannelConfig) -> 
     ))
 }
 
-/// Warns of an update after which peers depend on addresses that nobody has tried.
+/// Warns of an update that replaces all orderer endpoints, so that peers depend on addresses that nobody has tried.
 pub(super) fn replaced_endpoints(current: &ChannelConfig, next: &ChannelConfig) -> Option<String> {
     let (before, after) = (Routes::of(current), Routes::of(next));
     let is_all_new = !before.all.is_empty() && !after.all.keys().any(|address| before.all.contains_key(address));
@@ -94,8 +95,8 @@ pub(super) fn replaced_endpoints(current: &ChannelConfig, next: &ChannelConfig) 
     })
 }
 
-/// Warns of endpoints that are listed under an organisation without their TLS authority. The nodes there do not notice
-/// that peers refuse them.
+/// Warns of orderer endpoints that are listed only under organisations which lack the CA of their TLS certificate.
+/// Peers refuse such an endpoint, and the node there does not notice.
 pub(super) fn misplaced(config: &ChannelConfig) -> Option<String> {
     misplaced_since(None, &Routes::of(config))
 }
@@ -128,19 +129,20 @@ pub fn sole_endpoint(config: &ChannelConfig) -> Option<String> {
 /// The most endpoints that one message names.
 const NAMED_MAX: usize = 8;
 
-/// The endpoints that peers use, with the listings of each address merged.
+/// The orderer endpoints that peers use. An address that several organisations list has one merged entry.
 struct Routes<'a> {
     config: &'a ChannelConfig,
-    /// Keyed by the address in lower case.
+    /// The endpoints, keyed by their address in lower case.
     all: BTreeMap<String, Route<'a>>,
 }
 
 /// Whether a peer can use an endpoint, as far as the configuration shows.
 struct Route<'a> {
-    /// The consenter at this address. Any other address has no known certificate, and counts as trusted.
+    /// The consenter at this endpoint's address. An endpoint without one has no known TLS certificate, and counts as
+    /// trusted.
     consenter: Option<&'a Consenter>,
     is_trusted: bool,
-    /// Whether a peer can parse the address, and load TLS authorities by which it trusts the endpoint.
+    /// Whether a peer can parse the endpoint's address, and load the TLS CAs by which it trusts the endpoint.
     can_dial: bool,
 }
 
@@ -149,7 +151,8 @@ impl<'a> Routes<'a> {
         let spoiled: BTreeSet<&str> = mislabelled_msps(config).collect();
         let mut all = BTreeMap::new();
         for Endpoint { address, msp_id, consenter, is_trusted } in endpoints(config) {
-            // One entry that a peer cannot load spoils all authorities of an endpoint (`internal/pkg/comm/config.go`).
+            // If a peer cannot load one TLS CA certificate of an endpoint, it uses none of them (Fabric's
+            // `internal/pkg/comm/config.go`).
             let loads = msp_id.map_or(spoiled.is_empty(), |id| !spoiled.contains(id.as_str()));
             let can_dial = is_trusted && loads && !has_malformed_host(&address);
             let route = all.entry(address).or_insert(Route { consenter, is_trusted, can_dial });
@@ -159,12 +162,13 @@ impl<'a> Routes<'a> {
         Self { config, all }
     }
 
-    /// Whether peers trust some route of this kind.
+    /// Whether peers trust the TLS certificate of some endpoint that `kind` accepts.
     fn has_trusted(&self, kind: fn(&Route<'_>) -> bool) -> bool {
         self.all.values().any(|route| route.is_trusted && kind(route))
     }
 
-    /// Whether the consenter at this address has a TLS authority only in organisations that do not list the address.
+    /// Whether the CA of the consenter's TLS certificate at this address is only in organisations that do not list the
+    /// address as an endpoint, so that peers refuse it.
     fn is_misplaced(&self, address: &str) -> bool {
         let refused = self.all.get(address).filter(|route| !route.is_trusted);
         refused.and_then(|route| route.consenter).is_some_and(|it| has_tls_issuer(self.config, it))

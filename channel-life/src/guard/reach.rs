@@ -1,7 +1,7 @@
-//! Whether the nodes that run are the consenters that an update names, so that their group can order after it.
+//! Checks that the running nodes match the consenters that an update names, so that their group can order after it.
 //!
-//! Open links hide a wrong address or key until the nodes restart, and then no update can correct it. So what counts is
-//! how each node is found now, and not what an earlier configuration says of it.
+//! Connections that are already open hide a wrong address or key until the nodes restart, and then no update can
+//! correct it. So each node is probed anew, whatever an earlier configuration says of it.
 //!
 //! A refusal is final only if it rests on what nodes have shown. If it rests on missing answers, it is undecided.
 
@@ -19,23 +19,23 @@ pub struct ConsenterProbe {
     pub handshake: Handshake,
     /// Whether the present group has this consenter, with the same address and TLS keys.
     pub is_unchanged: bool,
-    /// The frontend's session with the node as a member of the present group.
+    /// The state of the frontend's connection to this node as a member of the present group.
     pub session: Session,
 }
 
 /// The result of dialling a consenter's address.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Handshake {
-    /// No TLS handshake has ended in time.
+    /// No TLS handshake has completed in time.
     #[default]
     None,
-    /// The server has the key that the configuration names.
+    /// The server at the consenter's address has the TLS key that the configuration names.
     NamedKey,
-    /// The server has shown another key.
+    /// The server at the consenter's address has shown another TLS key than the configuration names.
     OtherKey,
 }
 
-/// A frontend's session with the node that a consenter names.
+/// What a frontend's existing connection to a node shows about the keys that an update names for that node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Session {
     /// The frontend has no session with the node.
@@ -51,7 +51,8 @@ pub enum Session {
     OtherSigningKey,
 }
 
-/// Whether an update changes a member, an address or a TLS key.
+/// Whether an update changes a consenter's id, key, address or TLS keys. If so, the consenters must be dialled before
+/// the update is submitted.
 #[must_use]
 pub fn needs_probes(current: &ChannelConfig, next: &ChannelConfig) -> bool {
     let described = |it: &Consenter| {
@@ -61,8 +62,9 @@ pub fn needs_probes(current: &ChannelConfig, next: &ChannelConfig) -> bool {
     !current.consenters().iter().map(described).eq(next.consenters().iter().map(described))
 }
 
-/// Checks an update that moves the channel to the group `view`. A new group needs `n - f` members to begin, and a
-/// crash-only group needs all (docs/internals/recovery.md#a-new-group). In a trial, the `founders` may be enough.
+/// Checks that enough consenters are reachable for an update that moves the channel to the new group `view`. Such a
+/// group needs `n - f` members to begin, and a crash-only group needs all (docs/internals/recovery.md#a-new-group). The
+/// `founders`, the consenters that stay, may be enough if the group is tried out before the move.
 ///
 /// # Errors
 /// The consenters that are missing, and the remedy.
@@ -131,8 +133,9 @@ fn check(
 }
 
 impl ConsenterProbe {
-    /// Like [`Self::absence`], but accepts an unchanged member whose TLS client key is unknown. A member that has just
-    /// restarted may have no link yet, and the trial shows whether its key is right.
+    /// Why the consenter could not take part in a new group. Like [`Self::absence`], but accepts an unchanged member
+    /// whose TLS client key is unknown: one that has just restarted may have no link yet, and the trial run of the new
+    /// group shows whether its key is right.
     fn absence_from_move(self) -> Option<&'static str> {
         self.absence().filter(|_| !self.is_unchanged || self.session != Session::UnknownClientKey)
     }
@@ -158,7 +161,7 @@ impl ConsenterProbe {
         self.handshake == Handshake::OtherKey || !matches!(self.session, Session::None | Session::Stands)
     }
 
-    /// The best case: every answer that the node has not given is assumed to be good.
+    /// This probe result in the best case: every answer that the node has not given is assumed to be good.
     fn at_best(self) -> Self {
         if self.handshake == Handshake::OtherKey {
             return self;

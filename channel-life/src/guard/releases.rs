@@ -1,8 +1,9 @@
-//! What the allowlist says of a whole configuration. Members apply it to updates before they vote.
+//! Checks a whole configuration against the allowlist of certificates, policies and options. Members check updates
+//! against that list before they vote.
 
 use fabric_channel::{ChannelConfig, Msp, allowlist};
 
-/// Why no channel may begin with this configuration.
+/// Why no channel may begin with this configuration: it has a certificate, policy or option outside the allowlist.
 pub(super) fn flaw(genesis: &ChannelConfig) -> Option<String> {
     allowlist::check_genesis(genesis.bundle()).err().map(|unlisted| unlisted.to_string())
 }

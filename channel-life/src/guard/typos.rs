@@ -37,7 +37,7 @@ fn portless(config: &ChannelConfig) -> Option<String> {
 fn dangling_acl(config: &ChannelConfig) -> Option<String> {
     let value = config.bundle().tree().group("Application")?.values.get("ACLs")?;
     let acls = Acls::decode(value.value.clone()).ok()?.acls;
-    // An empty name stands for the peers' default.
+    // Skip an ACL with an empty policy reference, for which peers use their default policy.
     let paths = acls.into_iter().filter(|(_, acl)| !acl.policy_ref.is_empty()).map(|(resource, acl)| {
         let group = if acl.policy_ref.starts_with('/') { "" } else { "/Channel/Application/" };
         (resource, format!("{group}{}", acl.policy_ref))
@@ -53,8 +53,8 @@ fn dangling_acl(config: &ChannelConfig) -> Option<String> {
     ))
 }
 
-/// Warns if no application organisation can satisfy the channel's policy `name`. A single one may be left out on
-/// purpose.
+/// Warns if no application organisation can satisfy the channel's policy `name`. There is no warning if only some
+/// cannot, because that may be intended.
 fn closed_to_applications(config: &ChannelConfig, name: &str) -> Option<String> {
     let organizations = &config.bundle().application()?.organizations;
     let path = format!("/Channel/{name}");
@@ -67,7 +67,8 @@ fn closed_to_applications(config: &ChannelConfig, name: &str) -> Option<String> 
     })
 }
 
-/// Warns if the peers of no application organisation satisfy Readers. A single organisation may have only clients.
+/// Warns if no application organisation has peers that satisfy Readers. There is no warning if only some lack them,
+/// because an organisation may have only clients.
 fn closed_to_peers(config: &ChannelConfig) -> Option<String> {
     let organizations = &config.bundle().application()?.organizations;
     let policy = config.bundle().policies().policy("/Channel/Readers")?;

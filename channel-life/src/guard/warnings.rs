@@ -18,11 +18,11 @@ use super::{changing, peers, releases, typos};
 pub struct Authors<'a> {
     /// The serialized identities that have signed the update; none for a draft.
     pub signers: &'a [Vec<u8>],
-    /// The elements that the update writes.
+    /// The configuration groups, values and policies that the update changes.
     pub changed: &'a [ElementKey],
     /// The serialized identity of the orderer that receives the update.
     pub orderer: Option<&'a [u8]>,
-    /// Seconds since 1970.
+    /// The current time in seconds since 1970, for checking whether certificates have expired.
     pub now_unix_s: i64,
 }
 
@@ -59,7 +59,8 @@ fn irreversible(current: &ChannelConfig, next: &ChannelConfig, authors: Authors<
     let (mut found, mut verdicts) = (None, BTreeMap::new());
     for_each_element(next, &mut |element| {
         let Some(policy) = element.policy.filter(|_| found.is_none() && changed.contains(&element.key)) else { return };
-        // The elements inside a newly added group needed no signature for their own `mod_policy`.
+        // Do not warn about elements inside a configuration group that the update writes too, such as a newly added
+        // one. The signers did not have to satisfy the `mod_policy` of those elements.
         let was_theirs = !groups_above(&element.key).any(|group| changed.contains(&group));
         if was_theirs
             && !*verdicts.entry(std::ptr::from_ref(policy)).or_insert_with(|| policy.is_satisfied_by(&signers))
@@ -79,7 +80,7 @@ fn irreversible(current: &ChannelConfig, next: &ChannelConfig, authors: Authors<
     ))
 }
 
-/// The keys of the groups that an element lies in.
+/// The keys of the configuration groups that contain an element, innermost first.
 fn groups_above(key: &str) -> impl Iterator<Item = String> {
     let path = key.split_once(' ').map_or(key, |(_, path)| path);
     path.rmatch_indices('/').map(|(at, _)| format!("group {}", &path[..at]))
@@ -131,8 +132,8 @@ fn needed_newcomers(now: &ValidatedConsenters<'_>, then: &ValidatedConsenters<'_
     })
 }
 
-/// Warns if blocks need an etcdraft consenter whose TLS client key changes, because open links hide a wrong key. On
-/// type BFT the enrolment key can vouch for another client key.
+/// Warns if blocks need the signature of an etcdraft consenter whose TLS client key changes. A wrong key shows only
+/// when the open connections close. On type BFT the node's MSP key can vouch for another client key.
 fn needed_client_keys(now: &ValidatedConsenters<'_>, then: &ValidatedConsenters<'_>) -> Option<String> {
     let changed = then.config.consenters().iter().filter(|it| has_other_client_key(now, it));
     let ids: Vec<u32> = changed.map(|it| it.id).collect();
@@ -145,8 +146,9 @@ fn needed_client_keys(now: &ValidatedConsenters<'_>, then: &ValidatedConsenters<
     })
 }
 
-/// Warns if the block of a move needs the signature of a consenter whose organisation the update removes too. That node
-/// keeps its links in order to sign, but loses its right to Deliver, which it needs if it loses the channel.
+/// Warns if the config block that removes a consenter needs that consenter's signature, and removes its organisation
+/// too. The node keeps its links in order to sign, but loses its right to Deliver, which it needs if it loses the
+/// channel's data.
 fn needed_leavers(now: &ValidatedConsenters<'_>, then: &ValidatedConsenters<'_>) -> Option<String> {
     let has_left = |msp_id: &str| now.config.is_orderer_msp(msp_id) && !then.config.is_orderer_msp(msp_id);
     let is_shut_out = |it: &Consenter| !then.has(it) && it.msp_id.as_deref().is_some_and(has_left);
@@ -181,8 +183,8 @@ pub(super) fn of_config(consenters: &ValidatedConsenters<'_>) -> Vec<String> {
         .concat()
 }
 
-/// Warns of a `PreferredMaxBytes` close to the message limit. It counts neither the framing of envelopes nor the
-/// block's signatures.
+/// Warns of a `PreferredMaxBytes` close to the peers' limit on gRPC messages. That setting counts neither the framing
+/// of envelopes nor the block's signatures.
 fn huge_blocks(config: &ChannelConfig) -> Option<String> {
     (config.batch_size().preferred_max_bytes > 99 << 20).then(|| {
         "PreferredMaxBytes allows blocks that peers cannot get. Level 5 splits them, but not while a consenter is \
@@ -237,10 +239,11 @@ pub(super) fn of_signers(consenters: &ValidatedConsenters<'_>) -> Vec<String> {
     warnings
 }
 
-/// Warns if the signers let fewer nodes fail than the group tolerates.
+/// Warns if BlockValidation or invalid identities let fewer nodes fail than the consensus group would tolerate.
 fn reduced_fault_tolerance(consenters: &ValidatedConsenters<'_>) -> Option<String> {
     let view = consenters.view.as_ref().filter(|_| consenters.can_certify())?;
-    // Three consenters tolerate no malicious node, but order without any one.
+    // Look for members without which the rest is still a quorum, even if `f` is 0: three consenters tolerate no
+    // malicious node, but order without any one of them.
     let spared = consenters
         .members
         .iter()
@@ -248,7 +251,8 @@ fn reduced_fault_tolerance(consenters: &ValidatedConsenters<'_>) -> Option<Strin
     let needed = spared.filter(|member| !consenters.only(|it| it.id != member.consenter.id).can_certify());
     let (ids, addresses): (Vec<u32>, Vec<String>) = needed.map(|it| (it.consenter.id, it.consenter.address())).unzip();
     if !ids.is_empty() {
-        // On type etcdraft an id is only a place in a list, which operators do not know their nodes by.
+        // Name the addresses too. On type etcdraft a consenter's id is only its place in a list, which operators do not
+        // know their nodes by.
         let (needed, addresses) = (name_consenters(&ids), addresses.join(", "));
         return Some(format!(
             "every block needs the signature of {needed} ({addresses}): the channel stops while such a node is down"

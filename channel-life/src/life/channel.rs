@@ -27,11 +27,13 @@ pub(super) struct Channel {
     pub(super) phase: Phase,
     pub(super) stint: Stint,
     pub(super) occasion: Occasion,
-    /// The latest survey, updated with the notes that were written because of it.
+    /// What was last read from the channel's ledger and from the node's notes on disk, including the notes written
+    /// since because of it.
     pub(super) survey: Option<Survey>,
-    /// Why the channel's takeover has failed. Such a channel has no join block until the administrator gives one.
+    /// Why the takeover of the channel from a stock orderer's files has failed. Such a channel has no join block until
+    /// the administrator gives one.
     pub(super) not_taken_over: Option<String>,
-    /// Holds `not_taken_over` during a join, so that it can be restored if the join fails.
+    /// The reason of an earlier failed takeover, kept during a join so that it can be shown again if the join fails.
     pub(super) before_join: Option<String>,
     /// How often the follower has discarded its pulled chain and begun again.
     attempt: usize,
@@ -42,7 +44,7 @@ pub(super) struct Channel {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Retry {
     Never,
-    /// Only ticks tell the time, so the pause begins with the next one.
+    /// Retry after a pause. Only `Input::Tick` carries the time, so the pause begins with the next tick.
     AfterPause,
     At(Duration),
 }
@@ -55,12 +57,12 @@ pub(super) enum Phase {
     Following,
     /// The node follows the channel, and serves its clients through this group.
     Relaying(GroupId),
-    /// The channel waits because its group has, or may have, another chain of the same name.
+    /// The channel is not served yet, because its group has, or may have, an earlier chain of the same name.
     HeldBack {
         group: GroupId,
-        /// Why the group's state has refused the channel, if it has.
+        /// Why the group's replicated state has refused this chain, if it has.
         refusal: Option<String>,
-        /// The decision that was last shown to the operator.
+        /// The decision about the name conflict that was last shown to the operator, so that it is not shown again.
         shown: Option<Next>,
     },
     Failed,
@@ -98,7 +100,7 @@ impl Channel {
         matches!(self.retry, Retry::At(due) if due <= now)
     }
 
-    /// The group that this channel keeps from sleeping.
+    /// The group that orders the channel, or in which it waits for its name. That group's replica must keep running.
     pub(super) const fn group(&self) -> Option<GroupId> {
         match self.phase {
             Phase::Ordering(group) | Phase::HeldBack { group, .. } => Some(group),
@@ -112,7 +114,8 @@ impl Turn<'_> {
         self.steps.extend(steps.into_iter().map(|step| Step::Channel(self.id.clone(), step)));
     }
 
-    /// Enters a phase and begins a new stint, so that late events of the previous phase are ignored.
+    /// Enters a phase and returns a new id for it. Events carry that id, so late events of the previous phase are
+    /// ignored.
     fn enter(&mut self, phase: Phase) -> Stint {
         *self.stints += 1;
         (self.channel.phase, self.channel.stint, self.channel.retry) = (phase, Stint(*self.stints), Retry::Never);
@@ -136,13 +139,15 @@ impl Turn<'_> {
             (Event::Refused, Some(group)) => self.on_refused(group, String::new()),
             (Event::Promoted | Event::Onboarded | Event::TokenSigns, _) => self.take([Do::Survey]),
             (Event::Continued, _) => {
-                // A follower for any other reason may be a consenter that has yet to vote on the takeover.
+                // End the takeover from the stock orderer only if this node is no consenter. A node that follows for
+                // another reason may be a consenter that has yet to vote on the takeover.
                 let role = self.channel.survey.as_ref().map(Survey::role);
                 self.take((role == Some(Role::Follower(Why::NoMember))).then_some(Do::EndTakeover));
             }
             (Event::Misled, _) => {
                 self.channel.attempt += 1;
-                // Keep earlier blocks: the join block may be the wrong one, and the ledger may be their only copy.
+                // Set the ledger aside instead of deleting it if it had blocks before this pull: the join block may be
+                // the wrong one, and the ledger may be their only copy.
                 let had_blocks = self.channel.survey.as_ref().is_some_and(|survey| survey.height > 0);
                 self.take([if had_blocks { Do::SetLedgerAside } else { Do::DeleteLedger }, Do::OpenLedger, Do::Survey]);
             }
@@ -152,7 +157,8 @@ impl Turn<'_> {
     }
 
     pub(super) fn on_surveyed(&mut self, mut survey: Survey) {
-        // The notes only guard votes, and a frontend has none. Without them it can follow a move on a full disk.
+        // A standalone frontend does not record the groups that the chain has left. Those records only prevent wrong
+        // votes, and without writing them it can follow a change of group on a full disk.
         if self.scope != Scope::Frontend {
             self.note_former(&mut survey);
         }
@@ -179,11 +185,12 @@ impl Turn<'_> {
         self.channel.survey = Some(survey);
     }
 
-    /// Notes the groups that the chain has left, before this node acts in a later one.
+    /// Records on disk which groups the chain has left, before this node acts in a later one.
     fn note_former(&mut self, survey: &mut Survey) {
         let (mut left, mut is_news) = (survey.left.clone(), false);
         for (at, span) in survey.former().iter().enumerate() {
-            // Note the `members` id too: it identifies the group even after its folder is gone and settings change.
+            // Also record the group's id that does not depend on settings. It identifies the group even after its
+            // folder is gone and this node's settings have changed.
             for id in [span.group, span.members] {
                 is_news |= left.add(survey.genesis, id, DepartureKind::Moved);
             }
@@ -214,7 +221,8 @@ impl Turn<'_> {
         }
         self.take((Mark::is_asking(survey.mark) && opening != Opening::Takeover).then_some(Do::EndTakeover));
         self.take([Do::Order { span, group, opening, arrival, stint }]);
-        // After a move, the former groups already have the channel.
+        // Start the channel's former groups too, for members that are late. Right after a move they still run, and have
+        // the channel already.
         if arrival == Arrival::Here {
             self.assist(survey, span);
         }
@@ -225,8 +233,9 @@ impl Turn<'_> {
         self.note(survey, Note::TakenUp(self.id.clone()));
         let has_left = self.channel.occasion == Occasion::Move && matches!(self.channel.phase, Phase::Ordering(_));
         self.take(self.channel.group().map(|_| Do::Leave));
-        // End the takeover, because its mark would keep the ledger from being pruned. But wait until a group has
-        // continued the chain: until then this node may be a consenter with a wrong key, which has yet to vote.
+        // Mark the takeover from the stock orderer as finished, because a pending one keeps the ledger from being
+        // pruned. But wait until a group has continued the chain: until then this node may be a consenter with a wrong
+        // key, which has yet to vote.
         let has_gone_on = why == Why::NoMember && survey.spans.last().is_some_and(|span| span.has_begun);
         self.take((Mark::is_asking(survey.mark) && has_gone_on).then_some(Do::EndTakeover));
         let phase = relay.map_or(Phase::Following, |span| Phase::Relaying(survey.spans[span].configured));
@@ -287,8 +296,8 @@ impl Turn<'_> {
         let span = survey.present().unwrap_or(0);
         let opening = survey.spans[span].founded_at;
         let NameState { occupant, base, holders, may_close } = name;
-        // A refusal holds only until the name's base rises: a node that replays the group's history passes through
-        // earlier chains of the name.
+        // The group's refusal of this chain counts only until the group has closed an earlier chain of the name, which
+        // raises the name's `base`. A node that replays the group's history passes through such earlier chains.
         let is_refused = refusal.is_some() && base <= survey.notes.base(group, self.id);
         let is_fresh = survey.height == opening.number + 1;
         let has_seen_other_leave = survey.left.has_group(group) && !survey.left.has_chain(survey.genesis);
@@ -297,8 +306,8 @@ impl Turn<'_> {
         match (next, refusal) {
             (Next::TakeUp, refusal) => {
                 if base > survey.notes.base(group, self.id) {
-                    // Whatever the ledger has received or come to expect since its genesis block belongs to a closed
-                    // chain.
+                    // The group has closed an earlier chain of this name. Whatever the ledger has received or come to
+                    // expect since its genesis block belongs to that chain, so discard it.
                     let is_spoilt = refusal.is_some() && survey.height == 1;
                     self.take(is_spoilt.then_some([Do::DeleteLedger, Do::OpenLedger]).into_iter().flatten());
                     self.take([Do::DropBacklog(group)]);
@@ -317,7 +326,7 @@ impl Turn<'_> {
                 self.channel.phase = Phase::HeldBack { group, refusal, shown: Some(next) };
             }
         }
-        // A join is answered now, and nothing that happens later undoes it.
+        // The administrator's join counts as successful from here on, so a later failure must not undo it.
         self.channel.occasion = Occasion::Return;
         self.steps.push(Step::Group(group, GroupStep::VoteOnClosing(self.id.clone(), next == Next::Close)));
     }
@@ -360,7 +369,8 @@ impl Turn<'_> {
     }
 }
 
-/// The last steps of a removal. The note is written late and may fail, because a removal must work on a full disk.
+/// The last steps of removing a channel. The record of the removal is written after the ledger is set aside, and may
+/// fail, because a removal must work on a full disk.
 pub(super) fn finish_removal(id: &ChannelId, has_join_block: bool) -> impl Iterator<Item = Do> + use<> {
     [Do::SetLedgerAside, Do::TryNote(Note::Removed(id.clone()))]
         .into_iter()

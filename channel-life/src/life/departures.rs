@@ -1,6 +1,7 @@
 //! Which chains have left which groups, as far as this node knows.
 //!
-//! A group's own state may not show a departure: its replica may have missed the move, and a recovery bypasses it.
+//! A group's replicated state may not show that a channel has left: this node's replica may have missed the move, and a
+//! disaster recovery bypasses the group.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +11,8 @@ use mod_smart::{GroupId, View};
 use super::channel::Phase;
 use super::{Channel, Life};
 
-/// A snapshot of which channels have left which groups, for frontend sessions, which cannot wait for the [`Life`].
+/// A snapshot of which channels have left which groups. The tasks that serve frontends read it, because they cannot
+/// wait for the lock of the [`Life`].
 #[derive(Debug, Default)]
 pub struct Departures {
     left: BTreeMap<ChannelId, BTreeSet<GroupId>>,
@@ -18,7 +20,7 @@ pub struct Departures {
 }
 
 impl Departures {
-    /// Has the chain that is joined under this name left the group?
+    /// Whether the channel that is joined here under this name has moved away from `group`.
     #[must_use]
     pub fn has(&self, channel: &ChannelId, group: GroupId) -> bool {
         self.left.get(channel).is_some_and(|groups| groups.contains(&group))
@@ -32,16 +34,16 @@ impl Departures {
     }
 }
 
-/// Whether a member that a move removes must keep the channel in the old group. With two consenters, the other one
-/// cannot certify the last blocks alone, and may have missed this member's signatures. From any larger group a quorum
-/// stays on in the next.
+/// Whether a consenter that an update removes must keep the channel in the old group `view`. With two consenters, the
+/// other one cannot certify the last blocks alone, and may have missed the leaver's signatures. From any larger group a
+/// quorum stays on in the next.
 #[must_use]
 pub fn needs_those_who_leave(view: &View) -> bool {
     view.n() == 2
 }
 
 impl Life {
-    /// A snapshot of the departures as of the last input.
+    /// A snapshot of which channels have left which groups, and which ones this node only follows.
     #[must_use]
     pub fn departures(&self) -> Departures {
         let left = |channel: &Channel| channel.survey.iter().flat_map(|it| it.left.groups_of(it.genesis)).collect();

@@ -3,12 +3,13 @@
 //! An unmounted volume or a wrong setting tends to affect every node alike, so no quorum corrects it. A node that went
 //! on would consider itself new, and spoil the data that it still has.
 
-/// What a node sees before it writes to its folders.
+/// What a starting node finds in its data and journal folders, before it writes to them.
 #[derive(Clone, Copy, Debug)]
 pub struct Folders {
-    /// Is there a file in the folder of join blocks and notes? Every start leaves one.
+    /// Whether the folder of join blocks and of the node's notes has any file. Every start leaves one there.
     pub has_joined: bool,
-    /// Whether the data folder holds a group. A group is written there before its journal is created.
+    /// Whether the data folder has the files of any ordering group. They are written before the group's journal is
+    /// created.
     pub has_groups: bool,
     pub journals: Journals,
     /// Whether there are traces of a stock orderer's chains, but the data folder lacks those chains.
@@ -20,28 +21,31 @@ pub struct Folders {
 pub enum Journals {
     /// There are no journals outside the data folder.
     Absent,
-    /// In the folder that the settings name.
+    /// There are journals in the separate folder that the settings name.
     Configured,
-    /// Only in the folder that held the journals at the last start.
+    /// There are journals only in the folder that held them at the last start, which the settings no longer name.
     LeftBehind,
 }
 
-/// What a node must have had, and does not find.
+/// Data that a starting node must have had and does not find, so that it refuses to start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Missing {
-    /// The groups that the journals belong to. Without their checkpoints the journals would count as damaged, and the
-    /// groups would begin again.
+    /// The folders of the groups that the journals belong to are missing. Without their checkpoints the journals would
+    /// count as damaged, and the groups would begin again.
     Groups,
-    /// The journals of the node's groups. The node would create new ones, which would then pass for the latest.
+    /// The journals of the node's groups are missing. The node would create new ones, which would then pass for the
+    /// latest.
     Journals,
-    /// The node's notes, which keep a group from beginning again, and the promises that it has made.
+    /// The folder of join blocks and notes is missing. It records which groups must not begin again, and the promises
+    /// that the node has made.
     Joined,
-    /// The stock orderer's chains to take over. A node without any channel would pass for ready.
+    /// The stock orderer's chains, which the node is to take over, are missing. A node without any channel would report
+    /// itself ready.
     Chains,
 }
 
 impl Folders {
-    /// Why the node must not start.
+    /// The missing data because of which the node must not start, if any.
     #[must_use]
     pub const fn missing(self) -> Option<Missing> {
         match self {

@@ -1,4 +1,4 @@
-//! When groups sleep, and when a restored node asks for those that it has lost.
+//! Decides when a group without channels sleeps (its replica stops), and when a restored node rejoins former groups.
 //!
 //! ```text
 //! at work --- its last channel leaves ---> quiescent --- quiet for the quiescence time ---> asleep
@@ -19,10 +19,11 @@ use super::{Life, Phase, Survey};
 /// What a node remembers of its groups from one tick to the next.
 #[derive(Debug, Default)]
 pub(super) struct Groups {
-    /// For each quiescent group: its last delivered instance and link count, and since when both are unchanged.
+    /// For each group without channels: its last delivered instance, its count of connections, and since when both are
+    /// unchanged.
     quiet: BTreeMap<GroupId, ((InstanceId, u64), Duration)>,
-    /// The former groups that do not run here and in which this node has no vote. For each: when to ask its members
-    /// next, and the pause after that.
+    /// The groups that this node's channels have left, and that neither run here nor have this node's vote. For each:
+    /// when to ask its members next whether this node can rejoin, and the pause after that.
     missed: BTreeMap<GroupId, (Duration, Duration)>,
 }
 
@@ -49,7 +50,8 @@ impl Life {
             let activity = (group.delivered, group.links);
             let since =
                 self.groups.quiet.get(&group.id).filter(|(before, _)| *before == activity).map_or(now, |it| it.1);
-            // A former group must still order the requests that it has acknowledged, and answer late members.
+            // Keep a group that a channel has left running until it has ordered the requests that it has acknowledged.
+            // Once stopped, it must still wake to answer late members.
             let is_former = self.is_former(group.id);
             if now.saturating_sub(since) >= self.quiescence_time && !(is_former && group.holds_requests) {
                 take(GroupStep::Sleep { settled: group.delivered, is_on_call: is_former });
@@ -65,8 +67,9 @@ impl Life {
         asleep_without_vote.into_iter().for_each(|group| self.groups.miss(group));
     }
 
-    /// Asks the members of lost former groups, with growing pauses, whether they could readmit this node. A group is
-    /// started only if they could, so one that is gone for good costs only a rare inquiry.
+    /// Asks the members of former groups whose journal this node has lost, with growing pauses, whether they could
+    /// readmit this node. A group is started only if they could, so one that is gone for good costs only a rare
+    /// inquiry.
     fn ask_for_missed(&mut self, now: Duration, running: &[GroupState], steps: &mut Vec<Step>) {
         let mut missed = std::mem::take(&mut self.groups.missed);
         missed.retain(|id, _| self.is_former(*id) && running.iter().all(|group| group.id != *id));
@@ -81,7 +84,8 @@ impl Life {
         steps.extend(self.groups.missed.contains_key(&group).then_some(Step::Group(group, GroupStep::Rejoin)));
     }
 
-    /// Whether a chain that is joined here has left `group`. True in doubt. Removed channels do not count.
+    /// Whether a channel that is joined here has left `group`. Also true while some channel's files have not been read.
+    /// Removed channels do not count.
     fn is_former(&self, group: GroupId) -> bool {
         let has_left = |survey: &Survey| match survey.spans.is_empty() {
             true => survey.left.has_group(group),
@@ -90,7 +94,8 @@ impl Life {
         self.channels.values().any(|channel| channel.survey.as_ref().is_none_or(has_left))
     }
 
-    /// Does this node hold the chain that the group has under this name?
+    /// Whether this node orders the channel `name` in `group`, or has a ledger that `group` once ordered. If so, it
+    /// must not vote to close that chain.
     fn holds(&self, name: &fabric_proto::ChannelId, group: GroupId) -> bool {
         self.channels.get(name).is_some_and(|channel| {
             let has_left = channel.survey.as_ref().is_some_and(|it| it.former().iter().any(|span| span.group == group));

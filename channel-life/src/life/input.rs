@@ -1,4 +1,4 @@
-//! What the host tells a [`Life`](super::Life).
+//! The inputs with which the node or the simulator drives a [`Life`](super::Life).
 
 use std::time::Duration;
 
@@ -9,34 +9,38 @@ use super::step::Stint;
 use super::survey::Survey;
 use crate::name_reuse::{Holders, Occupant};
 
-/// An event or answer that the host feeds into the state machine.
+/// An event, or the answer to an earlier step, for the state machine that decides a node's role in its channels.
 #[derive(Clone, Debug)]
 pub enum Input {
     /// The node starts, and finds an unfinished removal of this channel.
     ResumeRemoval(ChannelId),
     /// The node starts with these channels.
     Start(Vec<(ChannelId, Found)>),
-    /// The administrator joins a channel with a block that has passed the guards.
+    /// The administrator joins a channel, with a block that has passed the checks for a join.
     Join {
         channel: ChannelId,
         /// Whether a ledger of this name existed before the join.
         had_ledger: bool,
     },
-    /// The administrator removes a channel. Its blocks are set aside, because they may be the only copy.
+    /// The administrator removes a channel. Its ledger is moved aside and not deleted, because it may be the only copy.
     Remove(ChannelId),
-    /// The answer to [`ChannelStep::Survey`](super::ChannelStep::Survey).
+    /// What the channel's ledger and the node's notes on disk hold. Answers
+    /// [`ChannelStep::Survey`](super::ChannelStep::Survey).
     Surveyed(ChannelId, Survey),
-    /// The answer to [`ChannelStep::LookAtName`](super::ChannelStep::LookAtName).
+    /// What the group knows of earlier chains with this channel's name. Answers
+    /// [`ChannelStep::LookAtName`](super::ChannelStep::LookAtName).
     Name(ChannelId, NameState),
-    /// The answer to [`ChannelStep::Forget`](super::ChannelStep::Forget).
+    /// The channel is no longer listed, so its name is free. Answers
+    /// [`ChannelStep::Forget`](super::ChannelStep::Forget).
     Forgotten(ChannelId),
     /// A step of this channel has failed.
     Failed(ChannelId, Failure),
-    /// Something has happened to a channel in this stint.
+    /// Something has happened to a channel. The event is ignored unless its id is that of the channel's current role.
     Event(ChannelId, Stint, Event),
     /// The damaged blocks of this channel have been repaired.
     Repaired(ChannelId),
-    /// The members of a former group could readmit this node.
+    /// The members of a group that a channel has left have answered that they could readmit this node, which has lost
+    /// its vote there.
     CanReadmit(GroupId),
     /// The time by any monotonic clock, and the running groups. Given several times a second.
     Tick(Duration, Vec<GroupState>),
@@ -56,17 +60,21 @@ pub enum Found {
 /// What happens to a channel that is ordered or followed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// The block that moves the channel to another group is final here. A relay may also report this when in doubt.
+    /// The config block that moves the channel to another group is final here. A process that only relays envelopes may
+    /// also report this when it is not sure.
     Moved,
-    /// Another orderer has proven a move whose block the group does not deliver.
+    /// Another orderer has proven that the channel has moved to other consenters, although this node's group has not
+    /// delivered that config block.
     Ended,
-    /// The group's state has another chain of this name.
+    /// The group refuses the channel, because its replicated state has another chain of this name.
     Refused,
-    /// The follower has a configuration that makes this node a consenter.
+    /// The follower has pulled a config block that makes this node a consenter.
     Promoted,
-    /// The follower has reached the join block, and this node is no consenter. The chain shows where it once was one.
+    /// The follower has reached the join block, and this node is no consenter there. The complete chain shows in which
+    /// earlier groups it was one.
     Onboarded,
-    /// The follower's newest block was ordered by a group, and not by Fabric's orderers.
+    /// The follower's newest block was ordered by a group of this service, and not by the stock orderers from which the
+    /// chain was taken over.
     Continued,
     /// What the follower has pulled is not the chain of the join block.
     Misled,
@@ -79,7 +87,7 @@ pub enum Event {
 /// Why a step has failed, in words for the operator.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Failure {
-    /// The group's state has another chain of this name.
+    /// The group refuses the channel, because its replicated state has another chain of this name.
     OtherChain(String),
     /// The HSM token does not sign, which may be temporary.
     Token(String),
@@ -89,16 +97,17 @@ pub enum Failure {
     Other(String),
 }
 
-/// What a group knows about one channel name.
+/// What a group knows about the chains that have used one channel name. A name can be used again after a removal.
 #[derive(Clone, Copy, Debug)]
 pub struct NameState {
-    /// The chain that the group's state has under the name.
+    /// The chain that the group's replicated state has under this channel name, if any.
     pub occupant: Option<Occupant>,
     /// The offset that requests add to their config sequence because earlier chains have used the name.
     pub base: u64,
-    /// Whether the other members hold a chain of the name.
+    /// Whether the other members report that they hold a chain with this channel name.
     pub holders: Holders,
-    /// Has the group reached the level that closes chains, or does every member that is heard consent to it?
+    /// Whether the group can close an old chain so that its name can be used again: it runs a level (rule version) that
+    /// allows this, or every member in contact consents to that level.
     pub may_close: bool,
 }
 
@@ -108,14 +117,17 @@ pub struct GroupState {
     pub id: GroupId,
     /// The last instance that this node's replica has delivered.
     pub delivered: InstanceId,
-    /// How many links the group has had so far. A change counts as activity.
+    /// How many connections to other members the group has opened so far. A change counts as activity, and delays
+    /// stopping an idle group.
     pub links: u64,
-    /// Whether the group is passing envelopes on, fetching blocks or taking part in a trial.
+    /// Whether the group is resubmitting envelopes to a successor, fetching blocks, or being tried out before a move.
+    /// It must not be stopped then.
     pub is_busy: bool,
     /// Whether the replica votes, and holds non-empty requests that are not ordered yet.
     pub holds_requests: bool,
-    /// Whether it has been noted, since the group started, that it has made a decision and that this node votes in it.
+    /// Whether this node has recorded on disk, since the group started, that the group has made a decision and that
+    /// this node votes in it.
     pub is_noted: bool,
-    /// The channel names whose chains this node currently votes to close.
+    /// The channel names whose old chains this node currently votes to close, so that the names can be used again.
     pub closing_votes: Vec<ChannelId>,
 }

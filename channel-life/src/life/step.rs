@@ -1,45 +1,48 @@
-//! The steps that a [`Life`](super::Life) asks its host to perform.
+//! The steps that a [`Life`](super::Life) asks its host, the node or the simulator, to perform.
 
 use fabric_proto::ChannelId;
 use mod_smart::{GroupId, InstanceId};
 
 use crate::notes::{Left, Note};
 
-/// One step. The host finishes each before it begins the next, and may crash between any two.
+/// One action for the node to perform. The node finishes each before it begins the next, and may crash between any two.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// If this step fails, the host drops the channel's other steps and gives [`Input::Failed`](super::Input::Failed).
+    /// A step for one channel. If it fails, the node drops the channel's other steps and answers with
+    /// [`Input::Failed`](super::Input::Failed).
     Channel(ChannelId, ChannelStep),
-    /// If this step fails, the host only logs the failure.
+    /// A step for one group. If it fails, the node only logs the failure.
     Group(GroupId, GroupStep),
-    /// Start no group until [`Self::StartGathered`]: a group that recovers needs all its channels at once.
+    /// Start no group until [`Self::StartGathered`]: a group that recovers from its journal needs all its channels at
+    /// once.
     Gather,
-    /// Start the groups that were deferred since [`Self::Gather`]. A failure ends the node.
+    /// Start the groups that were deferred since [`Self::Gather`]. If that fails, the node exits.
     StartGathered,
     /// Refuse the administrator's request. A request without such a step has succeeded.
     Refuse(Refusal),
 }
 
-/// A step that concerns one channel. A span is an index into the last [`Survey`](super::Survey).
+/// A step that concerns one channel. A `span` is a run of the channel's blocks that one group orders, given as an index
+/// into the spans of the last [`Survey`](super::Survey).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ChannelStep {
-    /// Store the block that the administrator has given.
+    /// Store the join block that the administrator has given.
     KeepJoinBlock,
     /// Delete the join block, and nothing else.
     ForgetJoinBlock,
     /// Mark the channel as being removed, so that a start after a crash only finishes the removal.
     BeginRemoval,
-    /// Delete the mark that [`Self::BeginRemoval`] has written.
+    /// Delete the mark on disk which says that the channel's removal is unfinished.
     EndRemoval,
-    /// Add to the node's notes.
+    /// Add an entry to the notes that the node keeps on disk about groups and channel names.
     Note(Note),
-    /// Add to the node's notes, and go on even if that fails.
+    /// Add an entry to the node's notes on disk, and go on even if that write fails.
     TryNote(Note),
     /// Make the ledger durable, and then store which groups the channel has left.
     NoteLeft(Left),
     /// If the channel was taken over from stock orderers, note that the chain has continued beyond their last block.
     EndTakeover,
-    /// Note that the files of Fabric's orderers must not be used again, if there are any.
+    /// If a stock orderer has left files of this channel, record that they must never be taken over again.
     SpendTakeover,
     /// Open the ledger, or make an empty one.
     OpenLedger,
@@ -47,25 +50,28 @@ pub enum ChannelStep {
     DeleteLedger,
     /// Move the ledger to a folder from which only the operator deletes it.
     SetLedgerAside,
-    /// Read ledger and notes, and give [`Input::Surveyed`](super::Input::Surveyed).
+    /// Read the channel's ledger and the node's notes on disk, and answer with
+    /// [`Input::Surveyed`](super::Input::Surveyed).
     Survey,
-    /// Order the channel in the group of this span, which starts if it does not run.
+    /// Order the channel in `group`, whose consenters are those of the chain's span number `span`. The group is started
+    /// if it does not run.
     Order {
         span: usize,
         group: GroupId,
-        /// How the group comes to order the channel.
+        /// Whether the channel is open in the group already, or how this node votes to open it.
         opening: Opening,
-        /// What clients see until enough members are in reach.
+        /// Whether clients' envelopes are refused or wait until enough members are reachable.
         arrival: Arrival,
-        /// The stint that later events of the channel must carry.
+        /// The id of this period as a consenter. Later events of the channel must carry it, or they are ignored.
         stint: Stint,
     },
-    /// Start the group of a span that this node does not order, and give that group access to the channel's blocks.
-    /// This step cannot fail.
+    /// Start the group that has ordered an earlier span of the chain, given by its index, and give it access to the
+    /// channel's blocks, so that it can serve late members. This step cannot fail.
     Assist(usize),
-    /// Start the group of this span without the channel.
+    /// Start the group that orders this span of the chain, given by its index, but do not give it the channel yet.
     StartGroup(usize),
-    /// Remember the group of this span for [`GroupStep::Inquire`] and [`GroupStep::Rejoin`].
+    /// Remember the members of the group that has ordered this earlier span of the chain, for [`GroupStep::Inquire`]
+    /// and [`GroupStep::Rejoin`].
     Remember(usize),
     /// Pull the channel's blocks until this node is its consenter.
     Follow {
@@ -73,30 +79,36 @@ pub enum ChannelStep {
         why: Why,
         /// The first block to pull. A crash may have left later ones without their certificates.
         next: u64,
-        /// How often the follower has begun again. Selects the first source to ask.
+        /// How often the follower has discarded its pulled chain and begun again. Selects the first orderer endpoint to
+        /// ask.
         attempt: usize,
-        /// Serve clients too: relay their envelopes to the group of this span, and collect the blocks that it pushes.
+        /// If set, serve clients too: relay their envelopes to the group that orders the span of the chain with this
+        /// index, and collect the blocks that it pushes.
         relay: Option<usize>,
-        /// The stint that later events of the channel must carry.
+        /// The id of this period as a follower. Later events of the channel must carry it, or they are ignored.
         stint: Stint,
     },
-    /// Hold the channel's envelopes back for a move, and collect no more of its blocks in this group.
+    /// The channel is moving away from this group: make clients' envelopes wait, and collect no more of its blocks
+    /// there.
     LetMove(GroupId),
     /// Stop all work on the channel, end its clients' streams, and tell the other members.
     Leave,
-    /// Give [`Input::Name`](super::Input::Name) for the channel's name in this group.
+    /// Find out whether this group has an earlier chain with the channel's name, and answer with
+    /// [`Input::Name`](super::Input::Name).
     LookAtName(GroupId),
-    /// Delete the envelopes of this name that the group still has to pass on.
+    /// Delete the envelopes for this channel name that the group has yet to resubmit to a successor. They belong to a
+    /// closed chain.
     DropBacklog(GroupId),
-    /// Show the channel as waiting for its name in this group. Clients may read it if its span is given.
+    /// Show the channel as waiting until this group has closed an earlier chain of its name. If the index of a span is
+    /// given, clients may read the channel meanwhile.
     HoldBack(GroupId, Option<usize>),
     /// Show that the channel's group has another chain of this name.
     ShowRefused,
-    /// Give [`Event::TokenSigns`](super::Event::TokenSigns) once the HSM token signs again.
+    /// Answer with [`Event::TokenSigns`](super::Event::TokenSigns) once the HSM token signs again.
     AwaitToken(Stint),
     /// Show the channel as failed.
     ShowFailed(Occasion, String),
-    /// Show why the channel's takeover has failed.
+    /// Show why the channel could not be taken over from the stock orderer's files.
     ShowNotTakenOver(String),
     /// Show that the ledger has lost blocks that nobody else has.
     ShowShortfall,
@@ -104,49 +116,52 @@ pub enum ChannelStep {
     ShowRemoving,
     /// Show why the channel's removal has failed.
     ShowNotRemoved(String),
-    /// Stop showing the channel, and give [`Input::Forgotten`](super::Input::Forgotten).
+    /// Stop listing the channel, and answer with [`Input::Forgotten`](super::Input::Forgotten).
     Forget,
 }
 
 /// A step that concerns one group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum GroupStep {
-    /// Note that the group has made a decision.
+    /// Record on disk that the group has made a decision, so that it never begins again from an empty state.
     NoteBegun,
-    /// Stop the group's replica, which has nothing left to do up to instance `settled`.
+    /// Stop the replica of a group without channels, which has nothing left to do up to instance `settled`.
     Sleep {
-        /// The last instance delivered.
+        /// The last consensus instance that the replica has delivered.
         settled: InstanceId,
-        /// Whether the group wakes when a member or a frontend asks for it.
+        /// Whether the stopped replica starts again when a member or a frontend asks for its group.
         is_on_call: bool,
     },
-    /// Ask the group's members for their state, and give [`Input::CanReadmit`](super::Input::CanReadmit) if they could
-    /// readmit this node.
+    /// Ask the members of a former group for their state, and answer with
+    /// [`Input::CanReadmit`](super::Input::CanReadmit) if they could readmit this node.
     Inquire,
-    /// Start the group without a channel.
+    /// Start the replica of a former group, without a channel, so that the other members can readmit it.
     Rejoin,
-    /// Cast (`true`) or withdraw (`false`) this node's vote to close the chain of this name.
+    /// Cast (`true`) or withdraw (`false`) this node's vote to close the old chain of this channel name, so that the
+    /// name can be used again.
     VoteOnClosing(ChannelId, bool),
 }
 
-/// Identifies one period in which a channel has one role. Events that carry an earlier stint are ignored.
+/// Identifies one period in which this node has one role in a channel. Events that carry the id of an earlier period
+/// are ignored.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Stint(pub(super) u64);
 
-/// How a group comes to order a channel.
+/// How a channel is opened in a group, so that the group orders its next block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Opening {
     /// This node votes to open the channel at the end of its ledger.
     Vote,
     /// The group has made blocks of the channel, so the channel must be open already.
     Past,
-    /// This node asks the others how far the stock orderers have come, and votes to open the channel there.
+    /// This node asks the other members how far their stock orderers' chains go, and votes to open the channel after
+    /// the newest block.
     Takeover,
     /// The takeover from the stock orderers is complete.
     TakenOver,
 }
 
-/// What clients see of a channel that comes to a group.
+/// What happens to clients' envelopes while a channel is starting in a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Arrival {
     /// The channel is served, and refuses envelopes until enough members are in reach.
@@ -162,13 +177,14 @@ pub enum Why {
     Onboarding,
     /// The node is no consenter of the channel.
     NoMember,
-    /// The node has given up the group in a recovery, and lacks the recovery block.
+    /// The node has barred itself from the channel's group in a disaster recovery, and lacks the config block that ends
+    /// the recovery.
     Fenced,
     /// The node knows that the channel has left the group, and lacks the block that moved it.
     Left,
 }
 
-/// What has made a node look for its role in a channel.
+/// The event because of which a node works out its role in a channel. It determines how a failure is handled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Occasion {
     /// The node's start, or the repair of the ledger.
@@ -178,9 +194,9 @@ pub enum Occasion {
         /// Whether a ledger existed before the join. If so, it stays when the join fails.
         had_ledger: bool,
     },
-    /// The channel has moved.
+    /// The channel has moved to another group.
     Move,
-    /// The channel was followed, or held back.
+    /// The node takes a new role after following the channel, or after waiting for its name to become free.
     Return,
 }
 

@@ -1,4 +1,4 @@
-//! The groups that the channels of one name have left at this node. The note outlives a channel's removal.
+//! Records the groups that the channels of one name have left at this node. The record outlives a channel's removal.
 //!
 //! A channel that is joined again from its first block must not return to such a group, which may have lost its journals
 //! and would order other blocks in place of those that exist.
@@ -11,7 +11,8 @@ use mod_smart::GroupId;
 /// The hash of a chain's first header. Another channel of the same name has another one.
 pub type Genesis = [u8; 32];
 
-/// Lines of `<genesis> <group>`, with ` ended` behind a group that has no running member left.
+/// The groups that the chains of one channel name have left. Stored as lines of `<genesis> <group>`, with ` ended`
+/// behind a group that has no running member left.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Left {
     groups: BTreeSet<(Genesis, GroupId, DepartureKind)>,
@@ -22,9 +23,10 @@ pub struct Left {
 /// How a node has learnt that a channel has left a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum DepartureKind {
-    /// The node has had the block that moved the channel.
+    /// The node's own ledger has had the config block that moved the channel.
     Moved,
-    /// Others have proven the move, or the node has fenced the group. It may lack blocks that the group has ordered.
+    /// Other orderers have proven the move, or the node has given the group up in a disaster recovery. The node may
+    /// lack blocks that the group has ordered.
     Ended,
 }
 
@@ -46,24 +48,24 @@ impl Left {
         self.groups.insert((genesis, group, departure))
     }
 
-    /// Has this chain left the group in this way?
+    /// Whether the chain with this genesis hash is recorded as having left `group`, with this kind of evidence.
     #[must_use]
     pub fn has(&self, genesis: Genesis, group: GroupId, departure: DepartureKind) -> bool {
         self.groups.contains(&(genesis, group, departure))
     }
 
-    /// The groups that this chain has left, in either way.
+    /// The groups that the chain with this genesis hash has left, whatever the evidence.
     pub fn groups_of(&self, genesis: Genesis) -> impl Iterator<Item = GroupId> {
         self.groups.iter().filter(move |(of, ..)| *of == genesis).map(|(_, group, _)| *group)
     }
 
-    /// Has this chain left any group?
+    /// Whether the chain with this genesis hash has left any group.
     #[must_use]
     pub fn has_chain(&self, genesis: Genesis) -> bool {
         self.groups_of(genesis).next().is_some()
     }
 
-    /// Has any chain of the name left this group?
+    /// Whether any chain with this channel name has left `group`.
     #[must_use]
     pub fn has_group(&self, group: GroupId) -> bool {
         self.groups.iter().any(|(_, left, _)| *left == group)

@@ -5,16 +5,18 @@ use std::fmt;
 /// How far the takeover of a stock orderer's chain has come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mark {
-    /// The ledger has the chain up to this block number, and the group is asked to continue after it.
+    /// The ledger has imported the stock orderer's chain up to this block number, and the group has yet to continue it.
     Asking(u64),
     /// The group has continued the chain. Stock orderers had ordered it up to this block number.
     Open(u64),
-    /// The channel was removed since then, or restored or joined beside a longer chain. Its old files are not looked at again.
+    /// The stock orderer's files are never read again: the channel has since been removed, or was restored or joined
+    /// although those files hold a longer chain.
     Spent,
 }
 
 impl Mark {
-    /// Unknown text counts as [`Self::Spent`], so that the chain is not taken over twice.
+    /// Parses the stored state of a takeover. Unknown text counts as [`Self::Spent`], so that the chain is not taken
+    /// over twice.
     #[must_use]
     pub fn parse(text: &str) -> Self {
         let mark = match text.split_once(' ') {
@@ -25,7 +27,7 @@ impl Mark {
         mark.unwrap_or(Self::Spent)
     }
 
-    /// Is the group still to be asked to continue the chain?
+    /// Whether a takeover is pending: the stock orderer's chain is imported, and no group has continued it yet.
     #[must_use]
     pub const fn is_asking(mark: Option<Self>) -> bool {
         matches!(mark, Some(Self::Asking(_)))

@@ -1,30 +1,31 @@
-//! Decides an operator's next step in a disaster recovery, after `gather`.
+//! Decides an operator's next step in a disaster recovery, after `gather` has put the node's state into a shared
+//! folder.
 //!
 //! The operators' shared folder proves nothing. A forged folder can only make a step wait or refuse, because each step
 //! checks for itself what it signs or stores.
 
 use std::collections::BTreeSet;
 
-/// What the operators' folder shows of one channel. Consenters are named by their ids.
+/// What the folder that operators share in a disaster recovery shows of one channel. Consenters are named by their ids.
 #[derive(Clone, Debug, Default)]
 pub struct Progress {
     /// This node's consenter id. `None` if it only follows the channel.
     pub me: Option<u32>,
-    /// The consenters that have gathered.
+    /// The consenters whose operators have run `gather`, the first step of a disaster recovery.
     pub gathered: BTreeSet<u32>,
-    /// The consenters that have not gathered, and that this operator has not declared absent.
+    /// The consenters whose operators have not run `gather`, and that this operator has not declared absent.
     pub missing: BTreeSet<u32>,
-    /// Have enough administrators signed the update?
+    /// Whether enough administrators have signed the config update for the recovery block.
     pub is_authorised: bool,
-    /// Is there a proposal that fits all that was gathered?
+    /// Whether a recovery block has been proposed that fits all the blocks gathered from the consenters.
     pub is_proposed: bool,
-    /// The consenters that have signed the proposal.
+    /// The consenters that have signed the proposed recovery block.
     pub signed: BTreeSet<u32>,
-    /// Whether the signatures on the proposal are enough.
+    /// Whether the signatures on the proposed recovery block are enough to certify it.
     pub is_certified: bool,
 }
 
-/// A step of one operator.
+/// A step that one node's operator takes in a disaster recovery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Step {
     /// Make the recovery block.
@@ -35,23 +36,24 @@ pub enum Step {
     Apply,
 }
 
-/// What others have to do first.
+/// What other operators or administrators have to do before this operator's next step in a disaster recovery.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Awaited {
-    /// These consenters have yet to gather, and may hold blocks that nobody else has.
+    /// The operators of these consenters have yet to run `gather`. Their nodes may hold blocks that nobody else has.
     Gathering(BTreeSet<u32>),
-    /// The signatures of administrators.
+    /// Administrators have yet to sign the config update for the recovery block.
     Authorisation,
-    /// The proposal of this consenter, if any has gathered.
+    /// This consenter has yet to propose the recovery block. `None` if no consenter has run `gather`.
     Proposal(Option<u32>),
-    /// The signatures of some of these consenters.
+    /// Some of these consenters have yet to sign the recovery block.
     Signatures(BTreeSet<u32>),
 }
 
 impl Progress {
     /// The step that is due for this channel alone, or what others have to do first.
     pub fn due(&self) -> Result<Step, Awaited> {
-        // Do not sign a certified proposal: the others may run by now, and a node never signs beside a running quorum.
+        // Once the recovery block is certified, apply it without signing: the other nodes may be running again, and a
+        // node never signs beside a running quorum.
         if self.is_certified {
             return Ok(Step::Apply);
         }
@@ -67,8 +69,8 @@ impl Progress {
         if !self.is_authorised {
             return Err(Awaited::Authorisation);
         }
-        // Only the lowest id proposes. Two proposals would split the signatures, and no lock spans copies of the
-        // folder.
+        // Only the consenter with the lowest id proposes the recovery block. Two proposals would split the signatures,
+        // and no lock spans the copies of the operators' shared folder.
         match self.gathered.first().copied() {
             Some(first) if self.me == Some(first) => Ok(Step::Propose),
             first => Err(Awaited::Proposal(first)),
@@ -78,7 +80,8 @@ impl Progress {
 
 /// The step to take now, for those channels that it is [due](Progress::due) for. None while the operator has to wait.
 ///
-/// A fence holds for all channels of a group, so none is signed before all have a proposal.
+/// Signing gives up the old group for all its channels, so no recovery block is signed before every channel has a
+/// proposed one.
 #[must_use]
 pub fn next_step(channels: &[Progress]) -> Option<Step> {
     let may_be_taken = |step: &Step| match step {

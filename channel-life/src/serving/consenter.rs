@@ -13,25 +13,28 @@ use super::signatures::{SignatureCheckCache, Signatures};
 use super::verdict::Obstacle;
 use crate::report::MemberReport;
 
-/// Whether each stage of a block's path keeps up with the one before it.
+/// Tracks whether each stage that a block passes at a consenter (decision, execution, storage, certification) keeps up
+/// with the one before it.
 #[derive(Debug, Default)]
 pub(super) struct Progress {
     /// The lag of execution behind the group's decisions.
     execution: Lag,
-    /// The lag of our chain behind the other members'. A diverged state executes everything, yet may cut no block.
+    /// The lag of our chain's height behind the other members'. A node whose state has diverged executes every
+    /// decision, yet may cut no block.
     chain: Lag,
-    /// The lag of the group's state behind a ledger that has its blocks from before a restart or a restore.
+    /// The lag of the group's replicated state behind the ledger, which may still have later blocks from before a
+    /// restart or a restore.
     replay: Lag,
-    /// The lag of the ledger behind the group's state.
+    /// The lag of the stored blocks behind those that the group's state has cut.
     storage: Lag,
-    /// The lag of the certificates behind the ledger.
+    /// The lag of the certified blocks behind the stored ones.
     certificates: Lag,
-    /// The lag of the certificates behind the ledgers of the serving members. This is what a reader sees: the sum of
-    /// all stages' lags. It starts as keeping up, because the sum may never be small, and the single stages already
-    /// guard the return after a start.
+    /// The lag of our certified blocks behind the ledgers of the serving members. This is what a Deliver client sees:
+    /// the sum of all stages' lags. It starts as keeping up, because the sum may never be small, and the lags of the
+    /// single stages already delay serving after a start.
     delivery: Option<Lag>,
-    /// Since when requests have been pending with this as the last delivered instance. The replica's own clock cannot
-    /// measure that, because it pauses while the disk hangs.
+    /// Since when requests have been pending without a new decision, and the last delivered instance. The replica's own
+    /// clock cannot measure that, because it pauses while the disk hangs.
     waiting: Option<(Duration, InstanceId)>,
     signing: SignatureCheckCache<Option<Obstacle>>,
 }
@@ -43,13 +46,14 @@ impl Progress {
         (self.waiting, self.signing) = (None, SignatureCheckCache::default());
     }
 
-    /// The last result of [`Self::is_delivery_late`], even if another obstacle took precedence.
+    /// Whether Deliver clients here got blocks too late at the last check, even if another problem was reported
+    /// instead.
     pub(super) fn is_late(&self) -> bool {
         self.delivery.as_ref().is_some_and(|lag| !lag.keeps_up())
     }
 
-    /// The first obstacle, with causes ranked before their effects. `quiet_for` is the time since the last certified
-    /// block.
+    /// What keeps this consenter from serving the channel, if anything. Of several problems, a cause is reported before
+    /// its effects. `quiet_for` is the time since the last certified block.
     pub(super) fn obstacle(
         &mut self,
         now: Duration,
@@ -96,7 +100,8 @@ impl Progress {
             .or_else(|| when(is_late, Reason::Behind))
             .or_else(|| consenter.has_moved.then(|| naming_awaited(Reason::Moving, group, consenter)))
             .or_else(|| given(Reason::NoSpace, &consenter.space_fault))
-            // `Blocked` comes last, because probes are still accepted under it.
+            // Check last whether the members ignore the frontend's requests. In that state single envelopes are still
+            // passed on as probes, which any other problem must prevent.
             .or_else(|| when(consenter.is_blocked, Reason::Blocked))
             .map(|obstacle| naming_transfers(obstacle, group))
     }
@@ -120,21 +125,22 @@ impl Progress {
         self.execution.is_behind(now, goal.0, group.executed.0)
     }
 
-    /// An obstacle if our chain has stayed shorter than those of `f + 1` members.
+    /// Reports a problem if our chain has stayed shorter than those of `f + 1` members for too long.
     fn fewer_blocks(&mut self, now: Duration, consenter: &Consenter<'_>) -> Option<Obstacle> {
         let Some(theirs) = reported_height(consenter, |_| true) else {
             self.chain = Lag::default();
             return None;
         };
-        // Take the higher of state and ledger, because a gap between the two has a lag of its own.
+        // Our height is the greater of the blocks cut and the blocks stored. A gap between those two is tracked
+        // separately.
         let ours = consenter.heights.cut.max(consenter.heights.stored);
         let what = || format!("{} ({ours} here, {theirs} there)", Reason::FewerBlocks.cause());
         self.chain.is_below(now, theirs, ours).then(|| Obstacle::new(Reason::FewerBlocks, what()))
     }
 
-    /// Whether readers here lack a block that `f + 1` serving members have had for too long. Only serving members
-    /// count: if certificates are late everywhere, the members ahead stop serving, and must not take the rest with
-    /// them.
+    /// Whether Deliver clients here lack a block that `f + 1` serving members have had for too long. Only serving
+    /// members count: if certificates are late everywhere, the members ahead stop serving, and must not take the rest
+    /// with them.
     fn is_delivery_late(&mut self, now: Duration, consenter: &Consenter<'_>) -> bool {
         let id = consenter.config.channel_id();
         let Some(theirs) = reported_height(consenter, |report| !report.unserved.contains(id)) else {
@@ -145,7 +151,8 @@ impl Progress {
     }
 
     fn not_signing(&mut self, group: &Group, consenter: &Consenter<'_>) -> Option<Obstacle> {
-        // After a move, the configuration in force is that of the next group, and says nothing about this group.
+        // Skip the check of the signers once the channel has moved: the configuration in force names the next group,
+        // and says nothing about this one.
         if consenter.has_moved {
             return None;
         }
@@ -155,10 +162,11 @@ impl Progress {
 }
 
 /// The height that `f + 1` members have stored, among those with our chain whose report `counts` accepts. One member is
-/// too few even in a crash-only group: its ledger may be of another chain, and pruned where the samples would show
-/// that.
+/// too few even in a crash-only group: its ledger may be of another chain, and be pruned where comparing block hashes
+/// would show that.
 fn reported_height(consenter: &Consenter<'_>, counts: impl Fn(&MemberReport) -> bool) -> Option<u64> {
-    // After a move, the ledgers of the others grow in the next group.
+    // There is no height to compare with after the channel has moved, because the others' ledgers grow in the next
+    // group.
     let group = consenter.group.filter(|group| !consenter.has_moved && group.view.is_quorum(group.linked()))?;
     let id = consenter.config.channel_id();
     let reports = group.view.replicas().filter_map(|replica| group.report(replica));
@@ -169,9 +177,9 @@ fn reported_height(consenter: &Consenter<'_>, counts: impl Fn(&MemberReport) -> 
     Some(heights.get(group.view.f()).copied().unwrap_or_default())
 }
 
-/// The obstacle for a stage that lags. Its text does not compare with other members, because in a saturated group all
-/// are equally late. All then refuse envelopes until the stage has caught up, which keeps acknowledged envelopes from
-/// waiting ever longer.
+/// The reason for not serving when `stage`, such as storing blocks, lags. The text does not compare with other members,
+/// because in a saturated group all are equally late. All then refuse envelopes until the stage has caught up, which
+/// keeps acknowledged envelopes from waiting ever longer.
 fn behind_with(stage: &str) -> Obstacle {
     Obstacle::new(Reason::Behind, format!("this node is behind with {stage}"))
 }
@@ -211,8 +219,8 @@ fn naming_transfers(obstacle: Obstacle, group: &Group) -> Obstacle {
     Obstacle::new(obstacle.reason, format!("{}; {what}", obstacle.cause))
 }
 
-/// Names the absent signers while a block lacks its certificate. The last block of a group may need the signature of a
-/// member that leaves, although the others are a quorum.
+/// Describes `reason`, and names the members that do not sign if a block still lacks its certificate. A group's last
+/// block of a channel may need the signature of a member that leaves, although the others are a quorum.
 fn naming_awaited(reason: Reason, group: &Group, consenter: &Consenter<'_>) -> Obstacle {
     if consenter.heights.certified >= consenter.heights.stored {
         return reason.into();
@@ -228,15 +236,16 @@ fn naming_absent(reason: Reason, group: &Group, consenter: &Consenter<'_>) -> Ob
     Obstacle::new(reason, format!("{} (away, or without this chain: {absent})", reason.cause()))
 }
 
-/// An obstacle if the node's frontend has too few sessions to get an envelope acknowledged. Sessions are separate
-/// connections, and can fail while the links are up.
+/// Reports a problem if the embedded frontend has sessions with too few members to get an envelope acknowledged.
+/// Sessions are separate connections, and can fail while the links between the nodes are up.
 fn cut_off(group: &Group) -> Option<Obstacle> {
     let sessions = group.sessions.filter(|sessions| !group.view.can_acknowledge(*sessions))?;
     let what = format!("{}: no session with {}", Reason::CutOff.cause(), group.names_outside(sessions));
     Some(Obstacle::new(Reason::CutOff, what))
 }
 
-/// An obstacle if the members that may have our chain are no quorum. A member that is away counts as having it.
+/// Reports a fork if the members that may have our chain are no quorum. A member that is away counts as having our
+/// chain.
 fn forked(group: &Group, consenter: &Consenter<'_>) -> Option<Obstacle> {
     let id = consenter.config.channel_id();
     let may_agree = |member: &ReplicaId| group.report(*member).is_none_or(|it| !group.is_contradicted_by(it, id));

@@ -12,7 +12,7 @@ use mod_smart::{GroupId, InstanceId, ReplicaId, View, Voters};
 use crate::forks;
 use crate::report::MemberReport;
 
-/// All that a verdict rests on.
+/// The facts from which a node decides whether it serves a channel.
 #[derive(Clone, Debug)]
 pub struct Evidence<'a> {
     /// How many blocks are final here.
@@ -30,7 +30,7 @@ pub enum Role<'a> {
     Follower(Follower),
     /// The node has no vote, and serves the channel's clients through the consenters.
     Relay(Relay),
-    /// The node is between two roles or groups.
+    /// The node is changing its role in the channel, or the channel is moving to another group.
     Changing,
     /// The node waits for its group to close an earlier chain of the same name. The text describes the progress.
     HeldBack(String),
@@ -45,29 +45,31 @@ pub enum Role<'a> {
 pub struct Consenter<'a> {
     /// The group in which the node orders the channel.
     pub group_id: GroupId,
-    /// The state of the group `group_id`, if it runs.
+    /// The state of the channel's group, if its replica runs here.
     pub group: Option<&'a Group>,
     /// The configuration in force.
     pub config: Arc<ChannelConfig>,
     /// Which identity each member signs blocks with.
     pub signers: Arc<Signers>,
-    /// How far the channel's blocks have come.
+    /// How many of the channel's blocks this node has cut, stored and certified.
     pub heights: Heights,
     /// Has the group opened the channel, and can envelopes reach it?
     pub is_open: bool,
-    /// The addresses of the members that a takeover [waits for](crate::takeover::Wait).
+    /// The addresses of the members that have yet to say how far their stock orderer's chain goes. A takeover
+    /// [waits](crate::takeover::Wait) for them.
     pub takeover_awaits: Vec<String>,
     /// Does the ledger hold blocks that this group must have ordered?
     pub has_blocks_of_group: bool,
-    /// Has the group ordered its last block of the channel?
+    /// Whether the group has ordered the config block that moves the channel to another group.
     pub has_moved: bool,
     /// Has a quorum given signs of life as often as the channel's configuration demands?
     pub has_heartbeats: bool,
-    /// Has every other member failed to give the blocks that are missing here?
+    /// Whether every other member has failed to send the blocks that this node's ledger lacks.
     pub is_starved: bool,
     /// Do the members keep ignoring the requests of the node's own frontend for the channel?
     pub is_blocked: bool,
-    /// Have enough members [shown](crate::missed_move::is_contradicted) other blocks than those here?
+    /// Whether enough members have [shown](crate::missed_move::is_contradicted) other blocks than ours under the same
+    /// numbers to prove a fork.
     pub is_contradicted: bool,
     /// Whether the task that stores or collects the channel's blocks has ended.
     pub has_storage_failed: bool,
@@ -75,9 +77,9 @@ pub struct Consenter<'a> {
     pub identity_fault: Option<String>,
     /// Why the other members refuse the links of this node, as far as it can tell.
     pub link_fault: Option<String>,
-    /// Why this node's token does not sign.
+    /// Why this node's HSM token does not sign, if it has failed.
     pub token_fault: Option<String>,
-    /// Why no envelopes are taken for lack of space.
+    /// Set while envelopes are refused for lack of disk space. Describes the shortage.
     pub space_fault: Option<String>,
     /// Why a file that the node needs could not be written. The write is being retried.
     pub write_fault: Option<String>,
@@ -86,7 +88,8 @@ pub struct Consenter<'a> {
 /// The channel's height at each stage of a block's path through a node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Heights {
-    /// The height from which the node's state went on. Blocks below it come only from other nodes.
+    /// The height at which this node's replicated state was last restored or opened. Blocks below it are not cut here,
+    /// and can come only from other nodes.
     pub taken_up: u64,
     /// The number of blocks that the group's state has cut at this node.
     pub cut: u64,
@@ -103,7 +106,7 @@ pub struct Group {
     pub view: View,
     /// This node's replica id in the group.
     pub me: ReplicaId,
-    /// The group's members, this node included, in the order of the view.
+    /// The group's members, this node included, in the order of their replica ids.
     pub members: Vec<Member>,
     /// Does the node know that the group has made a decision?
     pub has_begun: bool,
@@ -120,7 +123,7 @@ pub struct Group {
     pub executed: InstanceId,
     /// Whether the replica holds requests that are not ordered yet.
     pub has_pending: bool,
-    /// The members with which the node's own frontend has a session. None at a node that serves no clients.
+    /// The members with which the embedded frontend has a session. `None` at a node that serves no clients.
     pub sessions: Option<Voters>,
 }
 
@@ -132,7 +135,7 @@ pub struct Member {
     pub presence: Presence,
 }
 
-/// What a node hears of a member.
+/// Whether another member of the group is connected, and what it last reported.
 #[derive(Clone, Debug)]
 pub enum Presence {
     /// The member is not linked in both directions, or has said nothing yet. Holds its reason if it refuses the link.
@@ -146,34 +149,36 @@ pub enum Presence {
 pub struct Follower {
     /// Whether the newest known configuration makes this node a consenter.
     pub is_member: bool,
-    /// Whether one of this node's groups orders the channel. If so, a block that the node lacks makes it a consenter.
+    /// Whether one of this node's groups orders the channel. If so, a config block that the node has yet to pull makes
+    /// it a consenter.
     pub votes: bool,
-    /// Whether this node has given up the channel's group in a recovery.
+    /// Whether this node has barred itself from the channel's group in a disaster recovery.
     pub is_fenced: bool,
     /// Whether the ledger has not reached the join block yet.
     pub is_onboarding: bool,
-    /// Has every source been asked for the next block in vain, and one lacks it?
+    /// Whether every orderer endpoint has been asked for the next block in vain, and at least one has pruned it.
     pub is_starved: bool,
     /// What the channel's orderers last said about their newest block.
     pub sources: Sources,
     /// What is wrong with this node's identity or keys, if that keeps it from following.
     pub fault: Option<String>,
-    /// Why the follower pulls no blocks for lack of space.
+    /// Set while the follower pulls no blocks for lack of disk space. Describes the shortage.
     pub space_fault: Option<String>,
-    /// See [`Relay::write_fault`].
+    /// Why the next block could not be written. The write is being retried.
     pub write_fault: Option<String>,
-    /// See [`Relay::pull_fault`].
+    /// Why the last attempt to pull blocks gave none.
     pub pull_fault: Option<String>,
 }
 
-/// What a frontend, or a follower that serves clients, knows about a channel.
+/// What a process without a vote, which relays envelopes to the consenters, knows about a channel. It is a standalone
+/// frontend, or a follower that serves clients.
 #[derive(Clone, Debug)]
 pub struct Relay {
     /// The group that envelopes are relayed to.
     pub view: View,
-    /// Each member's consenter id and what it says about the channel, in the order of the view.
+    /// Each member's consenter id and what it says about the channel, in the order of their replica ids.
     pub claims: Vec<(u32, Claim)>,
-    /// Does the configuration in force name another group?
+    /// Whether the channel's configuration in force names another group than the one that envelopes are relayed to.
     pub has_moved: bool,
     /// Do too few members say that they serve the channel ([`is_unserved`](crate::report::is_unserved))?
     pub is_unserved: bool,
@@ -181,13 +186,14 @@ pub struct Relay {
     pub is_blocked: bool,
     /// Whether the task that stores or collects the channel's blocks has ended.
     pub has_storage_failed: bool,
-    /// Why no envelopes are taken for lack of space.
+    /// Set while envelopes are refused for lack of disk space. Describes the shortage.
     pub space_fault: Option<String>,
     /// Why the next block could not be written. The write is being retried.
     pub write_fault: Option<String>,
     /// Why the last attempt to pull blocks gave none.
     pub pull_fault: Option<String>,
-    /// See [`Follower::votes`].
+    /// Whether one of this node's groups orders the channel. If so, a config block that the node lacks makes it a
+    /// consenter.
     pub votes: bool,
 }
 
@@ -198,9 +204,9 @@ pub enum Claim {
     Away,
     /// The channel is not open at the member.
     Lacks,
-    /// The member has another genesis block, or another newest block under the same number.
+    /// The member has another genesis block than the frontend, or another newest block under the same number.
     OtherChain,
-    /// The member's current height.
+    /// The member has the channel, currently at this height.
     Has(u64),
     /// The member's height when the session began. The member reports no later heights in this session.
     Had(u64),
@@ -219,22 +225,23 @@ impl Claim {
 /// What the orderers of a channel have answered when a follower asked for their newest block.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Sources {
-    /// The first answers are in flight.
+    /// The orderers have been asked for the first time, and no answer has arrived yet.
     #[default]
     Unasked,
     /// No orderer has answered.
     Silent,
     /// The follower may not read the channel any more, so nothing is left to pull.
     Refuse,
-    /// The orderers have the block with this number.
+    /// The newest block of the orderers has this number.
     Have(u64),
     /// A correct orderer's newest block differs from the follower's block of that number.
     Contradict,
 }
 
 impl Sources {
-    /// Takes the newest block number from each address that has answered. Picks the highest that a correct orderer must
-    /// have, or else the lowest. Without `witnesses`, any source is believed.
+    /// Combines the newest block numbers that the orderer endpoints have reported. Picks the highest that a correct
+    /// orderer must have, or else the lowest. `witnesses` maps addresses to consenters; without it, any endpoint is
+    /// believed.
     #[must_use]
     pub fn of(mut newest: Vec<(&str, u64)>, witnesses: Option<&ConsenterAddresses>) -> Self {
         newest.sort_unstable_by_key(|(_, number)| Reverse(*number));

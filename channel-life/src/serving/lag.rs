@@ -8,16 +8,18 @@ use std::time::Duration;
 
 use super::OVERDUE;
 
-/// Tracks whether a counter keeps up with a leading one. The default counts as behind until a goal is reached promptly.
+/// Tracks whether a counter, such as the stored height, keeps up with a leading one. By default it counts as behind
+/// until it has promptly reached a value of the leading counter.
 #[derive(Debug, Default)]
 pub(super) struct Lag {
-    /// The goals that are not reached, with when they were set, oldest first.
+    /// The values of the leading counter that the tracked one has not reached, each with when it was seen, oldest
+    /// first.
     goals: VecDeque<(Duration, u64)>,
     keeps_up: bool,
 }
 
 impl Lag {
-    /// A tracker that counts as keeping up until a goal is overdue.
+    /// A tracker that counts as keeping up until a value of the leading counter has gone unreached for too long.
     pub(super) const fn keeping_up() -> Self {
         Self { goals: VecDeque::new(), keeps_up: true }
     }
@@ -27,19 +29,20 @@ impl Lag {
         self.keeps_up
     }
 
-    /// When the oldest goal that is not reached was set.
+    /// Since when the oldest value of the leading counter has been waiting to be reached. `None` if all are reached.
     pub(super) fn since(&self) -> Option<Duration> {
         self.goals.front().map(|(since, _)| *since)
     }
 
-    /// Like [`Self::is_behind`], but the goal is a height and may fall, as when a longer chain of the same name is
-    /// dropped.
+    /// Like [`Self::is_behind`], but the leading counter is a `height` that may fall, as when a longer chain of the
+    /// same name is dropped.
     pub(super) fn is_below(&mut self, now: Duration, height: u64, reached: u64) -> bool {
         self.goals.iter_mut().for_each(|(_, goal)| *goal = height.min(*goal));
         self.is_behind(now, height, reached)
     }
 
-    /// Notes both counters, and returns whether `reached` is behind.
+    /// Records the leading counter `goal` and the tracked counter `reached`, and returns whether `reached` lags too
+    /// long behind.
     pub(super) fn is_behind(&mut self, now: Duration, goal: u64, reached: u64) -> bool {
         let age = |since: Duration| now.saturating_sub(since);
         let met = self.goals.iter().take_while(|(_, goal)| *goal <= reached).count();
@@ -47,7 +50,7 @@ impl Lag {
         if goal > reached && self.goals.back().is_none_or(|(since, last)| goal > *last && age(*since) >= GOALS_APART) {
             self.goals.push_back((now, goal));
         }
-        // Keep only the newest overdue goal. One is enough to report the lag.
+        // Of the overdue values of the leading counter, keep only the newest. One is enough to report the lag.
         while self.goals.get(1).is_some_and(|(since, _)| age(*since) > OVERDUE) {
             self.goals.pop_front();
         }
@@ -57,10 +60,11 @@ impl Lag {
     }
 }
 
-/// A lag ends when a goal is reached within this time. It is well below [`OVERDUE`], so that a lag does not flap.
+/// A lag ends once the tracked counter reaches a value of the leading one within this time. It is well below
+/// [`OVERDUE`], so that the result does not flap.
 const CAUGHT_UP_WITHIN: Duration = Duration::from_secs(OVERDUE.as_secs() / 2);
 
-/// The least time between two goals, which bounds their number.
+/// The least time between two recorded values of the leading counter, which bounds how many are kept.
 const GOALS_APART: Duration = Duration::from_millis(200);
 
 #[cfg(test)]

@@ -1,7 +1,8 @@
 //! Tells whether a channel would go on without this node (docs/monitoring.md#before-you-stop-a-node).
 //!
-//! A node that does no work for its group may not know it: it has other keys, or has forgotten the channel. The other
-//! members see the effect, whatever the cause. So the operator asks the node that he is about to stop about the others.
+//! A node that neither votes nor signs for its group may not know it: it has other keys, or has forgotten the channel.
+//! The other members see the effect, whatever the cause. So the operator asks the node that he is about to stop about
+//! the others.
 
 use std::fmt;
 use std::time::Duration;
@@ -15,18 +16,18 @@ use super::signatures::{SignatureCheckCache, Signatures};
 /// Why a node should not be stopped, as far as one channel is concerned.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Need {
-    /// The other consenters would be too few even if all were well.
+    /// The other consenters would be too few to order and certify blocks, even if all were healthy.
     Always,
-    /// The other consenters are too few, because the named ones do no work.
+    /// The other consenters are too few, because the named ones do not vote, sign or keep up.
     Without(String),
-    /// The node does not serve the channel, so what it hears of the others shows too little.
+    /// This node does not serve the channel, so it cannot tell whether the others would go on without it.
     Unknown,
 }
 
-/// Tracks which other members of a channel's group do their work.
+/// Tracks which other members vote, sign this channel's blocks and keep up, to tell whether this node can be stopped.
 #[derive(Debug, Default)]
 pub(super) struct OtherMembers {
-    /// The lag of each member's decisions behind the group's, in the order of the view.
+    /// The lag of each member's decisions behind the group's, in the order of their replica ids.
     lags: Vec<Lag>,
     need: SignatureCheckCache<Option<Need>>,
 }
@@ -44,7 +45,8 @@ impl OtherMembers {
                 {
                     !lag.is_behind(now, goal.0, report.delivered.0)
                 }
-                // A member that returns has to show again that it keeps up.
+                // This member is away, or does not vote, sign or serve. Reset its lag, so that after its return it has
+                // to show again that it keeps up.
                 _ => {
                     *lag = Lag::default();
                     false
@@ -60,9 +62,9 @@ impl OtherMembers {
     }
 }
 
-/// A subset of `members` in which all have links with each other, because this node may be what holds the others
-/// together. Members with fewer missing links are picked first, and a member that is reported as unlinked before the
-/// reporter, so that a false report excludes only its sender.
+/// A subset of `members` that are all connected to each other, because being connected to this node is of no use once
+/// it stops. Members with fewer missing links are picked first. If one member reports another as unlinked, the reporter
+/// is picked later, so that a false report excludes only its sender.
 fn linked_among(group: &Group, members: Voters) -> Voters {
     let lacks = |one, other| group.report(one).is_some_and(|report| report.unlinked.contains(&other));
     let gaps = |one, others: Voters| others.iter().filter(|other| lacks(one, *other) || lacks(*other, one)).count();
@@ -81,7 +83,8 @@ fn linked_among(group: &Group, members: Voters) -> Voters {
 fn need(group: &Group, signatures: &Signatures<'_>, working: Voters) -> Option<Need> {
     let suffice = |is_among: &dyn Fn(ReplicaId) -> bool| {
         let rest = group.view.replicas().filter(|replica| *replica != group.me && is_among(*replica)).collect();
-        // With weights, a quorum can be fewer members than it takes to replace this node as the leader.
+        // The remaining members must be a quorum, able to certify blocks, and able to replace this node as the leader.
+        // With weights, a leader change can take more members than a quorum.
         group.view.is_quorum(rest) && group.view.is_all_correct(rest) && signatures.suffice(rest)
     };
     if suffice(&|replica| working.contains(replica)) {

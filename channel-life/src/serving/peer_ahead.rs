@@ -13,7 +13,7 @@ use std::time::Duration;
 pub struct PeerRequest {
     /// The first block that the peer wants, which is the height that it claims.
     pub block: u64,
-    /// Who asked, in one short line.
+    /// The peer's identity, in one short line for the log.
     pub peer: String,
     /// The peer's network address.
     pub address: String,
@@ -21,7 +21,7 @@ pub struct PeerRequest {
     pub organisation: String,
     /// Whether the peer's organisation is the channel's only application organisation.
     pub is_only_organisation: bool,
-    /// The node's first block, if it has refused `block` because that is pruned.
+    /// The node's first unpruned block, if it has refused the request because the wanted block is pruned.
     pub pruned_below: Option<u64>,
 }
 
@@ -54,7 +54,8 @@ impl LogThrottle {
     }
 }
 
-/// Requests for blocks beyond our chain that no lag of this node explains. Its `Display` is the warning.
+/// The finding that a peer has asked for blocks beyond our chain, which no lag of this node explains. Its `Display` is
+/// the warning.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerAhead {
     first: Claim,
@@ -63,8 +64,8 @@ pub struct PeerAhead {
 }
 
 impl PeerAhead {
-    /// Whether the claim comes from two organisations or from the channel's only one, or the chain has only its
-    /// genesis.
+    /// Whether the finding is hard to dismiss: peers of two organisations, or of the channel's only one, are ahead, or
+    /// our chain has only its genesis block.
     #[must_use]
     pub const fn is_grave(&self) -> bool {
         self.is_grave
@@ -74,30 +75,31 @@ impl PeerAhead {
 /// The node's part in the channel, which bounds how far it can lag behind a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Part {
-    /// The node may be any distance behind.
+    /// The node does not serve the channel, so it may be any distance behind a peer.
     NotServing,
-    /// Other consenters may have a block a little earlier.
+    /// The node is one of several consenters, so a peer may get a block from another a little earlier.
     OneOfSeveral,
-    /// Every block is cut here first.
+    /// The node is the only consenter, so no peer can have a block that was not cut here first.
     OnlyConsenter,
 }
 
-/// Watches for peers that claim more blocks than this node has. Each organisation has its own quota of claims, so that
-/// no other can delay, hide or withdraw them.
+/// Watches for peers that claim more blocks than this node has. A few claims are kept for each organisation separately,
+/// so that no other organisation can delay, hide or withdraw them.
 #[derive(Debug, Default)]
 pub(super) struct PeerWatch {
     serving_since: Option<Duration>,
-    /// Oldest first.
+    /// The peers' requests for blocks beyond our chain, oldest first.
     claims: Vec<Claim>,
     found: Option<PeerAhead>,
     log_throttle: LogThrottle,
 }
 
-/// A request that began beyond the next block.
+/// A peer's Deliver request that starts beyond our next block, by which the peer claims to have more blocks than this
+/// node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Claim {
     request: PeerRequest,
-    /// The node's height at the last check while the claim was in `Stage::Watched`.
+    /// This node's height at the last check at which a lag could still explain the peer's request.
     height: u64,
     since: Duration,
     repeated_at: Duration,
@@ -106,17 +108,17 @@ struct Claim {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
-    /// A lag of this node may still explain the claim.
+    /// The peer's greater height is not reported yet, because a lag of this node may still explain it.
     Watched,
     Found,
-    /// The claim was confirmed, and the chain has since grown past it. It does not expire: a peer that gets a block of
-    /// a second chain may stop for good, so its silence means nothing.
+    /// The peer was confirmed to be ahead, and our chain has since grown past its height. This finding does not expire:
+    /// a peer that gets a block of a second chain may stop for good, so its silence means nothing.
     Outgrown,
 }
 
 impl PeerWatch {
-    /// Processes the `requests` since the last call. `height` must have been read after they were made. Returns a
-    /// finding only when it is new, and at a limited rate.
+    /// Processes the peers' Deliver `requests` since the last call. Our `height` must have been read after they were
+    /// made. Returns a peer that is ahead only when the finding is new, and at a limited rate.
     pub(super) fn look(
         &mut self,
         now: Duration,
@@ -149,7 +151,8 @@ impl PeerWatch {
     fn on_request(&mut self, now: Duration, height: u64, request: PeerRequest) {
         self.claims.retain(|claim| !claim.is_withdrawn_by(&request));
         let mut own: Vec<_> = self.claims.iter_mut().filter(|it| it.is_of(&request.organisation)).collect();
-        // A repeat renews the claim even once the chain has that block: a peer that rejects a block asks for it again.
+        // A repeated request keeps the finding alive even once our chain has that block: a peer that rejects a block
+        // asks for it again.
         if let Some(same) = own.iter_mut().find(|it| it.request.block == request.block) {
             same.repeated_at = now;
             return;
@@ -242,14 +245,14 @@ impl fmt::Display for PeerAhead {
     }
 }
 
-/// How long a lone consenter must have served before a claim counts. After a power failure it decides its last batches
-/// again, and peers may have their blocks already.
+/// How long a lone consenter must have served before a peer with more blocks is reported. After a power failure it
+/// decides its last batches again, and peers may have their blocks already.
 const LONE_CONSENTER_GRACE: Duration = Duration::from_secs(2);
 
-/// How long a claim must last before it counts. This is longer than a node or frontend can lag or be cut off, or both
-/// in turn, while it still counts as serving.
+/// How long a peer must stay ahead of this node before that is reported. This is longer than a node or frontend can lag
+/// or be cut off, or both in turn, while it still counts as serving.
 const CLAIM_GRACE: Duration = Duration::from_secs(60);
-/// The least time between two logged findings.
+/// The least time between two log lines about peers that are ahead, or about peers that need pruned blocks.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 /// How long a peer's request is remembered without a repeat. By default, a refused peer waits at most an hour before it

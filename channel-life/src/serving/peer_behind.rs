@@ -17,16 +17,18 @@ pub struct PeerBehind {
     is_logged: bool,
 }
 
-/// Watches for peers that need pruned blocks. Each organisation has its own quota, so that no other can hide its peers.
+/// Watches for peers that need pruned blocks. A few are kept for each organisation separately, so that no other
+/// organisation can crowd them out.
 #[derive(Debug, Default)]
 pub(super) struct BehindWatch {
-    /// Oldest first, and one for each peer.
+    /// The peers that have asked for a pruned block, oldest first, with one entry each.
     found: Vec<PeerBehind>,
     log_throttle: LogThrottle,
 }
 
 impl BehindWatch {
-    /// Processes the `requests` since the last call. Returns each finding once, and at a limited rate.
+    /// Processes the peers' Deliver `requests` since the last call. Returns each peer that needs a pruned block once,
+    /// and at a limited rate.
     pub(super) fn look(&mut self, now: Duration, requests: &[PeerRequest]) -> Option<&PeerBehind> {
         self.found.retain(|it| now < it.repeated_at + REQUEST_EXPIRY);
         for request in requests {

@@ -1,35 +1,35 @@
-//! The kinds of obstacles, each with its label, its remedy, and how long it may last.
+//! The reasons why a node does not serve a channel, each with its label, its remedy, and how long it may last.
 
 use std::time::Duration;
 
 use super::OVERDUE;
 
-/// Why a node does not do its work for a channel.
+/// Why a node does not serve a channel or, as a follower, does not keep up with it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reason {
     /// The channel's group does not run here yet.
     Starting,
-    /// The linked members are no quorum.
+    /// The members that this node is connected to are too few for a quorum.
     NoQuorum,
-    /// The linked members that vote are no quorum.
+    /// The connected members that vote are too few for a quorum.
     TooFewVote,
-    /// The group has begun, and too many members have no journal of it.
+    /// The group has made decisions, and so many members have lost its journal that the rest is no quorum.
     JournalsLost,
-    /// The others are a quorum, and this node does not vote.
+    /// The other members are a quorum, but this node does not vote yet, because it is new or has lost its journal.
     NotVoting,
     /// The ledger lacks blocks, which are being fetched.
     Fetching,
     /// The ledger lacks blocks that no other node provides.
     BlocksUnavailable,
-    /// The node executes, stores or certifies too late.
+    /// The node executes decisions, stores blocks or certifies them too slowly.
     Behind,
-    /// The node executes in time, and its chain stays shorter than that of the others.
+    /// The node executes the group's decisions in time, and yet its chain stays shorter than that of the others.
     FewerBlocks,
-    /// The ledger has blocks that the group's state lacks.
+    /// The ledger has blocks that the group's replicated state does not know of, as after a lost or old journal.
     LedgerAhead,
     /// Too many other nodes have different blocks under the same numbers.
     Forked,
-    /// The group has not opened the channel.
+    /// The group does not order the channel yet, because too few consenters have joined it.
     NotOpen,
     /// A takeover waits for a member that has not said how far its stock orderer's chain goes.
     Takeover,
@@ -37,13 +37,14 @@ pub enum Reason {
     NameInUse,
     /// The members that sign the channel's blocks cannot certify one, though all together could.
     TooFewSign,
-    /// Not even all members could certify a block.
+    /// Not even the signatures of all members together would certify a block, because of BlockValidation or invalid
+    /// identities.
     Policy,
-    /// Requests wait, and nothing is delivered.
+    /// Requests are pending, and the group has decided nothing for too long.
     Standstill,
-    /// Blocks wait for their certificates.
+    /// Stored blocks have waited too long for enough signatures, so peers do not get them.
     NotCertified,
-    /// The channel is between two groups or roles.
+    /// The channel is moving to another group, or this node is changing its role in it.
     Moving,
     /// The disk is nearly full.
     NoSpace,
@@ -57,21 +58,21 @@ pub enum Reason {
     Onboarding,
     /// A follower has not caught up.
     Pulling,
-    /// A follower does not know how far the channel is.
+    /// No orderer tells this follower how many blocks the channel has.
     NoSource,
     /// A frontend has sessions with too few members to acknowledge an envelope or, if it has no vote, to certify a block.
     CutOff,
     /// Too few members tell a frontend that they serve the channel.
     Unserved,
-    /// The only obstacle is that the members keep ignoring a frontend's requests for the channel.
+    /// The members keep ignoring a frontend's requests for the channel, and nothing else is wrong.
     Blocked,
     /// A frontend lacks blocks that the members have.
     CatchingUp,
     /// The members have another chain under the channel's name than the frontend has.
     OtherChain,
-    /// The node has given up the channel's group in a recovery.
+    /// The node has barred itself from the channel's group in a disaster recovery.
     Fenced,
-    /// The node has given the channel up.
+    /// The node has given the channel up after an error.
     Failed,
     /// The channel is being removed.
     Removing,
@@ -168,8 +169,8 @@ impl Reason {
         Self::ALL.into_iter().find(|reason| reason.label() == label)
     }
 
-    /// How long the obstacle may last, while the channel does not advance, before the node counts as stuck. `None` if
-    /// it may last for ever.
+    /// How long this reason may last without a new block before the node counts as stuck, and needs an operator. `None`
+    /// if it may last for ever.
     pub(super) const fn grace_period(self) -> Option<Duration> {
         match self {
             Self::Policy | Self::NoSpace | Self::Identity | Self::Storage | Self::Fenced | Self::Failed => {
@@ -189,7 +190,7 @@ impl Reason {
         }
     }
 
-    /// The default description of the obstacle, used when there are no details.
+    /// The default description of this reason for operators, used when there are no details.
     pub(crate) const fn cause(self) -> &'static str {
         match self {
             Self::Starting => "its ordering group is starting here",
@@ -352,8 +353,8 @@ impl Reason {
     }
 }
 
-/// How long fetching blocks may stall before the node counts as stuck. Several sources may each be silent for ten
-/// seconds before one that works has its turn.
+/// How long fetching blocks may stall before the node counts as stuck. Several orderer endpoints may each be silent for
+/// ten seconds before one that works has its turn.
 const ONBOARDING_STALL_MAX: Duration = Duration::from_secs(60);
 
 /// How long a node may stay non-voting before it counts as stuck. A group readmits a member once in ten minutes.

@@ -16,17 +16,19 @@ use super::lag::Lag;
 use super::reason::Reason;
 use super::verdict::Obstacle;
 
-/// The state of a relayed channel that is kept from one verdict to the next.
+/// What a process without a vote, which relays a channel's envelopes, remembers between two checks of whether it serves
+/// the channel.
 #[derive(Debug, Default)]
 pub(super) struct RelayProgress {
     lag: Lag,
-    /// When enough members of the present group last had the chain.
+    /// When this process last had sessions with enough members that have its chain to acknowledge an envelope and
+    /// certify a block.
     linked_at: Option<Duration>,
-    /// Since when there has been an obstacle that pulling blocks might remove.
+    /// Since when the channel has been unserved for a reason that pulling blocks might remove.
     hindered_since: Option<Duration>,
     /// Our height while the members claim a greater one, and since when we have been at that height.
     passed: Option<(u64, Duration)>,
-    /// The ledger's height at the first verdict.
+    /// The ledger's height when this channel was first checked. Any other height means that a block has arrived since.
     first_height: Option<u64>,
 }
 
@@ -35,18 +37,20 @@ impl RelayProgress {
         self.linked_at = None;
     }
 
-    /// Since when the members claim a block that is not here.
+    /// Since when the members have reported a block that this process lacks.
     pub(super) fn behind_since(&self) -> Option<Duration> {
         self.lag.since()
     }
 
-    /// Whether to pull blocks. Pushed blocks cost less, so pulling begins only after [`PULLED_AFTER`].
+    /// Whether to pull blocks from the orderers. Blocks that the members push cost less, so pulling begins only when a
+    /// problem has lasted for [`PULLED_AFTER`].
     pub(super) fn wants_blocks(&self, now: Duration) -> bool {
         let mut since = self.hindered_since.into_iter().chain(self.passed.map(|(_, since)| since));
         since.any(|since| now.saturating_sub(since) >= PULLED_AFTER)
     }
 
-    /// The relay's obstacle, if any. `quiet_for` is how long the ledger has been at `height`.
+    /// What keeps this process from serving the channel, if anything. `quiet_for` is how long the ledger has been at
+    /// `height`.
     pub(super) fn obstacle(
         &mut self,
         now: Duration,
@@ -56,23 +60,26 @@ impl RelayProgress {
     ) -> Option<Obstacle> {
         let claimed = relay.claimed_height();
         self.passed = (claimed > height).then(|| self.passed.filter(|(at, _)| *at == height).unwrap_or((height, now)));
-        // A member that stays behind signs no next block, and may have another chain with the same genesis block.
+        // Do not count a member whose height stays below ours. It signs no next block, and may have another chain with
+        // the same genesis block.
         let stays_behind = |claim| quiet_for > OVERDUE && matches!(claim, Claim::Has(theirs) if theirs < height);
         if relay.are_enough(relay.members_claiming(|claim| claim.height().is_some() && !stays_behind(claim))) {
             self.linked_at = Some(now);
         }
-        // Forget heights that were claimed in ended sessions only if a quorum shows that no later block can be
-        // certified.
+        // Forget greater heights that members reported in sessions that have ended, but only if a quorum shows that no
+        // later block can be certified.
         if claimed <= height
             && relay.view.is_quorum(relay.members_claiming(|it| matches!(it, Claim::Has(theirs) if theirs <= height)))
         {
             self.lag = Lag::default();
         }
-        // The members' claims may be out of date only for a block that has just arrived here.
+        // Members may report a lower height merely because our newest block has just arrived. Take that as a sign of
+        // another chain only if no block has arrived lately.
         let is_settled = *self.first_height.get_or_insert(height) == height || quiet_for > OVERDUE;
         let obstacle = match self.of_group(now, height, is_settled, relay) {
             Some(obstacle) => {
-                // After such an obstacle the relay must show again that it is linked, and near the tip.
+                // After a problem with its group, this process must show again that it reaches enough members and is
+                // near their height.
                 (self.linked_at, self.lag) = Default::default();
                 Some(obstacle)
             }
@@ -83,7 +90,8 @@ impl RelayProgress {
         };
         let is_hindered = obstacle.is_some() && !relay.has_storage_failed;
         self.hindered_since = is_hindered.then(|| self.hindered_since.unwrap_or(now));
-        // `Blocked` comes last, because probes are still accepted under it.
+        // Check last whether the members ignore this frontend's requests. In that state single envelopes are still
+        // passed on as probes, which any other problem must prevent.
         let blocked = || relay.is_blocked.then(|| Obstacle::from(Reason::Blocked));
         obstacle
             .or_else(|| relay.space_fault.as_ref().map(|fault| Obstacle::new(Reason::NoSpace, fault)))
@@ -129,7 +137,8 @@ impl Relay {
         self.explained(Reason::CutOff, self.naming_absent(Reason::CutOff))
     }
 
-    /// Names the absent nodes too, because the reachable ones may refuse only because they miss them as well.
+    /// Says that too few members serve the channel. Names the unreachable ones too, because the reachable ones may
+    /// refuse only because they miss them as well.
     fn unserved(&self) -> Obstacle {
         Obstacle::new(Reason::Unserved, self.naming_absent(Reason::Unserved))
     }
@@ -168,6 +177,6 @@ impl Claim {
 
 const PULLED_AFTER: Duration = Duration::from_secs(1);
 
-/// How long a relay still counts as linked after it has lost sessions. An operator may stop a node as soon as the
-/// previous one is ready, which is before every frontend has dialled that one again.
+/// How long a frontend keeps serving after it has lost its sessions with too many members. An operator may stop a node
+/// as soon as the previous one is ready, which is before every frontend has dialled that one again.
 const RECONNECTED_WITHIN: Duration = Duration::from_secs(4);

@@ -44,8 +44,8 @@ impl<'a> Signatures<'a> {
     }
 }
 
-/// Caches the last conclusion about the signatures of a set of members. Evaluating a policy is too slow to repeat for
-/// every verdict on every channel.
+/// Caches the last result that was computed from the block signers of a set of members. Evaluating BlockValidation is
+/// too slow to repeat several times a second for every channel.
 #[derive(Debug, Default)]
 pub(super) struct SignatureCheckCache<T>(Option<(Arc<ChannelConfig>, Arc<Signers>, Voters, T)>);
 

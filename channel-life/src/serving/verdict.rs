@@ -4,27 +4,27 @@ use std::fmt;
 
 use super::reason::Reason;
 
-/// What a node does for a channel.
+/// Whether a node serves or follows a channel, and if not, why.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
     /// An envelope that the node acknowledges now will be in a certified block.
     Serving,
-    /// The node served the channel until it moved, a moment ago. Envelopes wait for the new group, which has this
-    /// obstacle.
+    /// The node served the channel until it moved to another group, a moment ago. Envelopes wait for the new group, and
+    /// the value says what that group still lacks.
     Moving(Obstacle),
     /// The node is no consenter, and has caught up.
     Following,
-    /// The node does not do its work. That may pass by itself, or when other nodes return.
+    /// The node does not serve or follow the channel properly. That may pass by itself, or when other nodes return.
     Waiting(Obstacle),
-    /// The node does not do its work, and will not until an operator acts.
+    /// The node does not serve or follow the channel properly, and will not until an operator acts.
     Stuck(Obstacle),
 }
 
-/// What keeps a node from its work.
+/// What keeps a node from serving a channel or, as a follower, from keeping up with it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Obstacle {
     pub reason: Reason,
-    /// A description for operators.
+    /// A description of the problem for operators.
     pub cause: String,
 }
 
@@ -33,13 +33,14 @@ impl Obstacle {
         Self { reason, cause: cause.into() }
     }
 
-    /// For a takeover that waits for the members at these addresses.
+    /// Says that the takeover of a stock orderer's chain waits for the members at these addresses.
     #[must_use]
     pub fn awaiting(addresses: &[String]) -> Self {
         Self::new(Reason::Takeover, format!("{} ({})", Reason::Takeover.cause(), addresses.join(", ")))
     }
 
-    /// The obstacle for a failing write. `None` if a lack of space explains the failure, which has a remedy of its own.
+    /// Reports a failing write, if there is one. `None` if a lack of disk space explains the failure, because that is
+    /// reported with a remedy of its own.
     pub(super) fn unwritable(write_fault: Option<&str>, space_fault: Option<&str>) -> Option<Self> {
         write_fault.filter(|_| space_fault.is_none()).map(|fault| Self::new(Reason::Storage, fault))
     }
@@ -52,14 +53,14 @@ impl From<Reason> for Obstacle {
 }
 
 impl Verdict {
-    /// The verdict before there is any evidence.
+    /// The verdict on a channel that has not been checked yet: it is waiting for its group to start.
     #[must_use]
     pub fn starting() -> Self {
         Self::Waiting(Reason::Starting.into())
     }
 
-    /// The verdict during a move. Most obstacles are steps of every move, and are hidden. Those that name members are
-    /// kept, because they say whom the move waits for.
+    /// The verdict while the channel moves to another group. Most problems are normal steps of every move, and are
+    /// hidden. Those that name members are kept, because they say whom the move waits for.
     pub(super) fn moving(obstacle: Obstacle) -> Self {
         Self::Moving(match obstacle.reason {
             Reason::Moving => obstacle,
@@ -82,7 +83,7 @@ impl Verdict {
         }
     }
 
-    /// Why the node does not do its work, if it does not.
+    /// Why the node neither serves nor follows the channel. `None` if it does.
     #[must_use]
     pub const fn reason(&self) -> Option<Reason> {
         match self {
@@ -92,7 +93,7 @@ impl Verdict {
         }
     }
 
-    /// Does the node do all that the channel asks of it?
+    /// Whether the node serves the channel or, as a follower, has caught up with it.
     #[must_use]
     pub const fn is_well(&self) -> bool {
         self.reason().is_none()
@@ -111,14 +112,15 @@ impl Verdict {
         self.takes_envelopes() || matches!(self.reason(), Some(Reason::NoSpace))
     }
 
-    /// Whether Broadcast passes envelopes to the relay although the members ignore its requests. Only an accepted
-    /// request can show that they take them again. The relay sends one such probe at a time, and refuses the rest.
+    /// Whether Broadcast still passes envelopes on although the members ignore this frontend's requests. Only an
+    /// accepted request can show that they take them again. The frontend sends one such probe at a time, and refuses
+    /// the rest.
     #[must_use]
     pub const fn takes_probes(&self) -> bool {
         matches!(self.reason(), Some(Reason::Blocked))
     }
 
-    /// The description of the obstacle, if there is one.
+    /// A description for operators of why the channel is not served, if it is not.
     #[must_use]
     pub fn cause(&self) -> Option<&str> {
         match self {
@@ -127,7 +129,7 @@ impl Verdict {
         }
     }
 
-    /// What the operator should do about the obstacle, if there is one.
+    /// What the operator should do if the channel is not served.
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
@@ -138,7 +140,7 @@ impl Verdict {
     }
 }
 
-/// The cause with its remedy, or else the state.
+/// Prints why the channel is not served and the remedy, or else `serving` or `following`.
 impl fmt::Display for Verdict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.cause().zip(self.remedy()) {

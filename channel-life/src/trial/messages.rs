@@ -1,5 +1,5 @@
-//! The frames of a trial. They have a connection of their own, in the protocol of frontends. Bytes behind the known
-//! fields are ignored.
+//! The messages of a trial, the test run of a group. They have a connection of their own, in the protocol of frontends.
+//! Bytes behind the known fields are ignored.
 
 use bytes::Bytes;
 use fabric_proto::ChannelId;
@@ -8,14 +8,15 @@ use mod_smart::codec::{CodecError, Reader, Writer};
 
 use crate::guard::Refusal;
 
-/// The first frame of a trial's connection, sent instead of a frontend's hello.
+/// Asks a node for its state in a group. It is the first frame of its connection, sent instead of a frontend's hello.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Inquiry {
     /// The group that is asked about.
     pub group: GroupId,
-    /// The id of the group's members under plain settings, by which a recovery fences the group.
+    /// The group's id under the baseline settings `PLAIN`, by which a node records that it has given the group up in a
+    /// disaster recovery.
     pub members: GroupId,
-    /// The channel that depends on the group.
+    /// The channel that is to be joined in the group, or moved to it.
     pub channel: ChannelId,
 }
 
@@ -26,16 +27,17 @@ pub struct Standing {
     pub has_begun: bool,
     /// Whether the node votes in the group, or would once it has started the group.
     pub votes: bool,
-    /// Whether the node orders or follows the channel. Only the channel's orderers are told, and only they may propose.
+    /// Whether the node orders or follows the channel. Only the channel's orderers learn this, and only they may ask
+    /// for a test run of the group.
     pub holds_channel: bool,
     /// Whether the node's replica runs, or starts when a member dials. False once all the group's channels are removed.
     pub is_on_call: bool,
 }
 
-/// The update that would move the channel to the group.
+/// Asks a member to start the new group for a test run. Carries the update that would move the channel there.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Proposal {
-    /// Has no member known of a decision of the group?
+    /// Whether no member that was asked has known of a decision of the group.
     pub may_be_new: bool,
     /// The config sequence that the update applies to.
     pub sequence: u64,
@@ -43,7 +45,7 @@ pub struct Proposal {
     pub envelope: Bytes,
 }
 
-/// Whether the node has seen the group decide and could open the channel there, or why not.
+/// A member's result of a group's test run: it has seen the group decide and could open the channel there, or why not.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Outcome(pub Result<(), Refusal>);
 
@@ -71,7 +73,8 @@ impl Inquiry {
 }
 
 impl Standing {
-    /// The answer of a node that has given the group up in a recovery, whatever its folder holds.
+    /// The answer of a node that has given the group up in a disaster recovery, whatever files of the group it still
+    /// has.
     pub const FENCED: Self = Self { has_begun: true, votes: false, holds_channel: false, is_on_call: false };
 
     #[must_use]
@@ -123,7 +126,8 @@ impl Outcome {
         writer.finish()
     }
 
-    /// A refusal's reason is another node's raw text. The frontend makes it printable with the rest of its answer.
+    /// Decodes a member's result. The reason of a refusal is another node's raw text, which the frontend escapes with
+    /// the rest of its answer to the client.
     pub fn decode(payload: Bytes) -> Result<Self, CodecError> {
         let mut reader = Reader::new(payload);
         let (has_passed, why) = (reader.bool()?, reader.bytes()?);
@@ -131,7 +135,8 @@ impl Outcome {
         if has_passed {
             return Ok(Self(Ok(())));
         }
-        // An earlier release does not say whether its failure is final.
+        // An earlier release does not send the flag that says whether its failure is final. Treat such a failure as one
+        // that may pass.
         let is_final = reader.left() > 0 && reader.bool()?;
         Ok(Self(Err(if is_final { Refusal::Stops(why) } else { Refusal::Undecided(why) })))
     }

@@ -7,7 +7,8 @@ use fabric_channel::config_tree::{ConfigTree, Group};
 
 use crate::display::{Report, line};
 
-/// Lists every element whose version is not the one that the update expects. Prints nothing if there is none.
+/// Lists every configuration element whose version is not the one that the update expects. Prints nothing if there is
+/// none.
 pub(super) fn describe_stale(current: &ConfigTree, update: &SignedUpdate, report: &mut Report) {
     let present = current.root.as_ref().map(versions).unwrap_or_default();
     let read = versions(update.read_set());

@@ -39,7 +39,8 @@ pub(super) fn describe(block: &Block, report: &mut Report) {
             Err(why) => line!(report, "    {index}: {why}"),
         }
     }
-    // Every entry must be canonical, except that a lone CONFIG envelope may lack its signature, as in a genesis block.
+    // Report envelopes that are not in the canonical encoding. A lone CONFIG envelope may lack its signature, as in a
+    // genesis block.
     if let Err(why) = block::check_entries(block.entries()) {
         line!(report, "  data form      {why}");
     }

@@ -20,8 +20,8 @@ use serde_json::Value as Json;
 
 /// Parses an organisation's configuration group from the JSON of `configtxgen -printOrg`.
 pub(crate) fn read_organization(text: &str) -> anyhow::Result<Group> {
-    // The most commas and opening brackets in a definition. This bounds memory: each may stand for a JSON value, which
-    // takes some hundred bytes when parsed. A real definition has about a hundred.
+    // The most commas and opening brackets in an organisation's JSON definition. This bounds memory: each may stand for
+    // a JSON value, which takes some hundred bytes when parsed. A real definition has about a hundred.
     const MARKS_MAX: usize = 16_384;
     if text.matches([',', '{', '[']).count() > MARKS_MAX {
         bail!("it has more than {MARKS_MAX} commas and brackets: is it the output of `configtxgen -printOrg`?");

@@ -76,7 +76,8 @@ impl Serialize for Once {
     }
 }
 
-/// Escapes the unprintable characters that JSON allows in strings.
+/// A writer that escapes the unprintable characters which JSON allows in strings, so that a file cannot send escape
+/// sequences to the terminal.
 struct Escaped<'a, 'b>(&'a mut Report<'b>);
 
 impl io::Write for Escaped<'_, '_> {

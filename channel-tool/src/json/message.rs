@@ -48,8 +48,8 @@ pub(crate) fn envelope(envelope: &Envelope) -> Json {
 
 fn config_content(bytes: &bytes::Bytes) -> Option<Json> {
     let content = ConfigContent::decode(bytes).ok()?;
-    // Decode `last_update` as an envelope only if it holds an update. CONFIG envelopes could otherwise nest without
-    // bound.
+    // Decode the field `last_update` as an envelope only if it holds an update. CONFIG envelopes could otherwise nest
+    // without bound.
     let last_update = |update: common::Envelope| {
         let bytes = update.encode_to_vec().into();
         if SignedUpdate::read(&bytes).is_ok() { entry(bytes) } else { base64(&bytes).into() }

@@ -41,7 +41,8 @@ fn policy_entry(entry: PolicyEntry) -> Json {
     element(members, entry.version, &entry.unknown)
 }
 
-/// Makes the JSON object of a group, value or policy, adding its version and any unknown fields to `members`.
+/// Makes the JSON object of a configuration group, value or policy, adding its version and any unknown fields to
+/// `members`.
 fn element(mut members: Vec<(&'static str, Json)>, version: u64, unknown: &UnknownFields) -> Json {
     members.push(("version", version.to_string().into()));
     if !unknown.is_empty() {
@@ -51,7 +52,7 @@ fn element(mut members: Vec<(&'static str, Json)>, version: u64, unknown: &Unkno
     Json::map(members.into_iter().map(|(key, member)| (key.to_owned(), member)), |_, member| member)
 }
 
-/// The JSON of a value's message, whose type follows from its key. Empty bytes are `null`.
+/// The JSON of the message in a configuration value, whose type follows from the value's key. Empty bytes are `null`.
 fn content(key: &str, bytes: &Bytes) -> Json {
     match key {
         _ if bytes.is_empty() => Json::NULL,

@@ -62,7 +62,7 @@ fn node_ous(node: &Node, read_certificate: &ReadCertificate<'_>) -> anyhow::Resu
             "OrdererOUIdentifier" => &mut roles.orderer_ou_identifier,
             _ => return Err(unknown(entry)),
         };
-        // Fabric leaves out a role whose unit has no name.
+        // Leave out a node role whose OU has no name, as Fabric does.
         *role = Some(unit(&entry.value, read_certificate)?).filter(|it| !it.organizational_unit_identifier.is_empty());
     }
     Ok(roles.enable.then_some(roles))

@@ -40,8 +40,8 @@ impl PrivateKey {
             Self::Ecdsa(pair, curve) => (pair, *curve),
             Self::Ed25519(pair) => return pair.sign(message).as_ref().to_vec(),
         };
-        // The library needs a digest of 48 bytes on P-384, so pad with leading zeros. They do not change the number
-        // that ECDSA signs.
+        // On P-384, `aws-lc-rs` needs a digest of 48 bytes, so pad the SHA-256 digest with leading zeros. They do not
+        // change the number that ECDSA signs.
         let (zeros, algorithm) = if curve == Curve::P384 { (&[0; 16][..], &SHA384) } else { (&[][..], &SHA256) };
         let digest = Digest::import_less_safe(&[zeros, &Sha256::digest(message)].concat(), algorithm);
         let signature = digest.and_then(|digest| pair.sign_digest(&digest));

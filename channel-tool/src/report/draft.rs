@@ -60,7 +60,8 @@ pub fn replace_file(path: &Path, bytes: &[u8]) -> anyhow::Result<()> {
 }
 
 fn signatures_in(path: &Path) -> Option<usize> {
-    // Read only a regular file: reading a pipe would wait for its writer.
+    // Count the signatures in the existing output only if it is a regular file: reading a pipe would wait for its
+    // writer.
     let bytes = path.is_file().then(|| replica_host::files::read(path))?.ok()?;
     Some(SignedUpdate::read(&bytes.into()).ok()?.content().signatures.len())
 }

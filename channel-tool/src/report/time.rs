@@ -12,8 +12,8 @@ pub fn now_unix_s() -> i64 {
 
 /// Formats a date, such as `2026-11-21`.
 pub fn date(unix_s: i64) -> String {
-    // Split off cycles of 400 years: an envelope may name any time, and the `time` crate knows only the years up to
-    // 9999.
+    // Split off whole 400-year cycles of the calendar first: an envelope may name any time, and the `time` crate knows
+    // only the years up to 9999.
     let (cycles, rest) = (unix_s.div_euclid(CALENDAR_CYCLE_S), unix_s.rem_euclid(CALENDAR_CYCLE_S));
     let (year, month, day) = (OffsetDateTime::UNIX_EPOCH + Duration::seconds(rest)).to_calendar_date();
     format!("{:04}-{:02}-{day:02}", i64::from(year) + 400 * cycles, u8::from(month))

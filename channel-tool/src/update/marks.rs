@@ -1,4 +1,4 @@
-//! The commands of `channel update` that change the group marks.
+//! The commands of `channel update` that change group marks: the orderer capabilities that are part of a group's id.
 
 use std::num::NonZeroU32;
 

@@ -13,7 +13,7 @@ use crate::display::{self, Report, line};
 use crate::msp_folder::SigningIdentity;
 use crate::{files, time};
 
-/// Adds one signature to each file that lacks it.
+/// Adds the administrator's signature to each update file that lacks it.
 pub(super) fn sign(arguments: &SignArgs, report: &mut Report) -> anyhow::Result<()> {
     let signer = SigningIdentity::read(&arguments.signer.msp_dir, &arguments.signer.msp_id)?;
     let mut signed_before = Vec::new();

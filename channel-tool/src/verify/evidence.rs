@@ -1,4 +1,4 @@
-//! `channel verify` on files of evidence (docs/audit.md#verify-evidence).
+//! `channel verify` on files of evidence that a consenter has voted twice (docs/audit.md#verify-evidence).
 
 use std::fs::File;
 use std::io::Read as _;
@@ -15,8 +15,9 @@ use crate::display::{Report, line};
 use crate::failure::usage;
 use crate::files;
 
-/// Whether the file begins with the magic bytes of evidence, which no block does, or is named `*.evidence`. The name
-/// counts too, so that a block with such a name fails to verify instead of seeming to be valid evidence.
+/// Whether this is a file of evidence of a double vote: it begins with the magic bytes, which no block does, or is
+/// named `*.evidence`. The name counts too, so that a block with such a name fails to verify instead of seeming to be
+/// valid evidence.
 pub(super) fn is_evidence(path: &Path) -> bool {
     let mut beginning = [0; Evidence::MAGIC.len()];
     path.is_file()
@@ -25,7 +26,8 @@ pub(super) fn is_evidence(path: &Path) -> bool {
                 && beginning == Evidence::MAGIC)
 }
 
-/// Verifies each file of evidence and names its culprit. Fails at the first file that proves no double vote.
+/// Verifies each file of evidence, and names the consenter that has voted twice. Fails at the first file that proves no
+/// double vote.
 pub(super) fn run(arguments: &VerifyArgs, report: &mut Report) -> anyhow::Result<()> {
     if arguments.from_trusted.is_some() {
         return Err(usage("--from-trusted is for blocks, not for evidence"));

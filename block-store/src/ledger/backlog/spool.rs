@@ -1,8 +1,8 @@
 //! The file `backlog`, which holds the blocks that wait behind missing ones.
 //!
 //! The file is a sequence of segment records, without a segment head. Of two records with one number the later counts.
-//! The file is removed once the ledger is durable beyond all its blocks. An end that the disk fails to read may hold
-//! any block, and the next start may succeed in reading it, so such an end is neither overwritten nor removed.
+//! The file is removed once the ledger is durable beyond all its blocks. If the disk fails to read the end of the file,
+//! that part is neither overwritten nor removed: it may hold any block, and the next start may succeed in reading it.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -23,7 +23,8 @@ use crate::ledger::segment::{self, BadRecord, Kind, LENGTH_AND_CHECKSUM_BYTES, R
 pub(in crate::ledger) struct Spool {
     disk: Arc<dyn Disk>,
     file: Option<Arc<dyn DiskFile>>,
-    /// Where the next record goes: behind the last intact one, and behind an unreadable end.
+    /// The offset for the next record: behind the last intact one, and behind any part of the file that the disk cannot
+    /// read.
     len: u64,
     has_unreadable_end: bool,
     is_dirty: bool,
@@ -31,7 +32,7 @@ pub(in crate::ledger) struct Spool {
     blocks: BTreeMap<u64, Spooled>,
 }
 
-/// The hashes of a block, and where its record is.
+/// The hashes of a queued block, and the position of its record in the backlog file.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::ledger) struct Spooled {
     pub previous_hash: [u8; 32],
@@ -41,8 +42,8 @@ pub(in crate::ledger) struct Spooled {
 }
 
 impl Spool {
-    /// Indexes the intact blocks of the backlog file, if there is one. Writes them again, since no sync is known to
-    /// have covered them.
+    /// Indexes the intact blocks of the backlog file, if there is one. Rewrites their bytes, because they may be only
+    /// in the page cache: no sync is known to have covered them.
     pub fn open(disk: Arc<dyn Disk>) -> Result<Self, LedgerError> {
         let file = match disk.open(NAME) {
             Err(error) if error.source.kind() == ErrorKind::NotFound => None,
@@ -84,8 +85,8 @@ impl Spool {
         }
     }
 
-    /// How many damaged places `open` found that cannot be a torn end: they are unreadable, or intact blocks follow
-    /// them.
+    /// How many damaged places `open` found in the backlog file that a crash during a write cannot explain: they are
+    /// unreadable, or intact blocks follow them.
     pub const fn gaps(&self) -> u64 {
         self.gaps
     }
@@ -98,8 +99,8 @@ impl Spool {
         self.blocks.get(&number).copied()
     }
 
-    /// Writes a block, unless the spool has it already. The block is durable once the file from [`Spool::take_dirty`]
-    /// is synced.
+    /// Appends a block to the backlog file, unless it is there already. The block is durable once the file from
+    /// [`Spool::take_dirty`] is synced.
     pub fn keep(&mut self, header: &BlockHeader, encoded: &[u8]) -> Result<(), DiskError> {
         if self.find(header.number).is_some_and(|known| known.header_hash == header.hash()) {
             return Ok(());
@@ -133,7 +134,7 @@ impl Spool {
         self.file.clone().filter(|_| std::mem::take(&mut self.is_dirty))
     }
 
-    /// Removes the file if all its blocks are below this height.
+    /// Removes the backlog file if all its blocks are below `height`, and so are in the ledger.
     pub fn clear_below(&mut self, height: u64) -> Result<(), DiskError> {
         if self.file.is_some() && !self.has_unreadable_end && self.blocks.range(height..).next().is_none() {
             self.disk.remove(NAME)?;
@@ -172,14 +173,15 @@ fn next_block(
             has_read_failed.set(true);
         }
         let mut block = Block::decode(record.ok()?.payload).ok()?;
-        // An envelope may hold bytes that look like a record, with the header of a true block.
+        // Check the data hash too: a client's envelope may hold bytes that look like a block record, with the header of
+        // a true block.
         let header = block.header.take().filter(|header| header.data_hash == data_hash(block.entries())[..])?;
         Some((offset, len, header))
     })
 }
 
-/// The whole length of the block record that begins with `head`, if plausible. The top two bytes of a block number are
-/// always zero.
+/// The length of the block record that would begin with the bytes `head`. `None` unless the length is possible, the
+/// kind is a block, and the top two bytes of the block number are zero.
 fn declared_len(head: &[u8]) -> Option<usize> {
     let len = LENGTH_AND_CHECKSUM_BYTES + u32::from_be_bytes(*head.first_chunk()?) as usize;
     let possible = RECORD_OVERHEAD_BYTES..=RECORD_OVERHEAD_BYTES + crate::limits::LEDGER_RECORD_BYTES_MAX;
@@ -190,7 +192,7 @@ fn declared_len(head: &[u8]) -> Option<usize> {
 const HEAD_BYTES: usize = RECORD_OVERHEAD_BYTES;
 const PAGE_BYTES: u64 = 4096;
 
-/// How many apparent record starts one scan tries. Each false one may cost the reading of a whole block.
+/// How many apparent record starts one scan past damage tries. Each false one may cost the reading of a whole block.
 const CANDIDATES_MAX: usize = 64;
 
 const NAME: &str = "backlog";

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use replica_host::disk::{DiskError, DiskFile};
 
-/// What is damaged in a ledger, and what has been repaired since it was opened.
+/// What is damaged in a ledger, and what has been repaired since the ledger was opened.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DamageReport {
     /// Describes the damaged blocks and files, and what prevents their repair. `None` if no damage is known.
@@ -25,16 +25,17 @@ pub(in crate::ledger) struct Flaws {
     pub files: BTreeMap<u32, Flaw>,
     /// Blocks that cannot be read, or whose certificates cannot.
     pub lost: BTreeSet<u64>,
-    /// The ledger's height at opening, if damage lay behind its last intact block, so that the number of lost blocks is
-    /// unknown.
+    /// The ledger's height at opening, if there was damage after its last intact block. Any number of later blocks may
+    /// then be lost.
     pub cut_at: Option<u64>,
     pub obstacle: Option<String>,
-    /// Why the ledger may never reach the height that it once had.
+    /// A message for the operator, set while the ledger has lost its newest blocks and may never get them back.
     pub shortfall: Option<String>,
     pub repairs: u64,
-    /// Whether joining the channel has created this ledger. See [`super::Ledger::note_created_by_join`].
+    /// Whether joining the channel has created this ledger, so that a greater former height is no loss of blocks.
     pub is_begun_anew: bool,
-    /// The intact blocks of each `damaged-*` file that has been read.
+    /// The ranges of intact block numbers in each `damaged-*` file, which an earlier repair has set aside. Only files
+    /// that have been read are listed.
     pub set_aside: BTreeMap<String, Vec<Range<u64>>>,
     last_bit: Option<String>,
 }
@@ -56,7 +57,7 @@ impl Flaws {
         })
     }
 
-    /// Writes corrected bytes to their offsets.
+    /// Repairs flipped bits in a ledger file: writes each corrected byte at its offset, syncs, and counts the repair.
     pub fn set_back(&mut self, file: &dyn DiskFile, path: &Path, bytes: &[(u64, u8)]) -> Result<(), DiskError> {
         for &(offset, byte) in bytes {
             file.write_at(offset, &[byte])?;
@@ -109,7 +110,7 @@ pub(super) fn runs(numbers: impl Iterator<Item = u64>) -> Vec<Range<u64>> {
     runs
 }
 
-/// The numbers that are in one of `all` and in none of `without`, as rising runs.
+/// Set difference on ranges: the numbers that are in `all` and not in `without`, as ascending ranges.
 pub(super) fn difference(all: Vec<Range<u64>>, without: Vec<Range<u64>>) -> Vec<Range<u64>> {
     // For each number, and separately for `all` and `without`: how many ranges begin there, minus how many end there.
     let mut steps = BTreeMap::<u64, [i64; 2]>::new();

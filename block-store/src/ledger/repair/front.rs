@@ -2,7 +2,8 @@
 //! later blocks too, see [`Ledger::open_mending`].
 //!
 //! The damaged segment and all later ones are renamed with the prefix `damaged-` and stay in the folder for diagnosis.
-//! A crash during this leaves a `.front` file, which the next start puts in place.
+//! The intact beginning of the damaged segment is first copied to a `.front` file. After a crash, the next start puts
+//! that file in place.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -17,13 +18,13 @@ use crate::ledger::{Ledger, LedgerError, LedgerOptions, open_dir, summary};
 pub struct Damage {
     /// The first damage that was found.
     pub found: LedgerError,
-    /// The name prefix of the files that were set aside.
+    /// The prefix, such as `damaged-0-`, with which the damaged segment files and all later ones were renamed.
     pub set_aside: String,
 }
 
 impl Ledger {
-    /// Opens the ledger in `dir` with the usual options. If it is damaged, the blocks before the damage stay and the
-    /// rest is set aside: the caller must fetch it from elsewhere.
+    /// Opens the ledger in `dir` with the default options. If it is damaged, the blocks before the damage stay, and the
+    /// files with the rest are renamed to `damaged-*`. The caller must fetch those blocks from elsewhere.
     pub fn open_front(dir: &Path) -> Result<(Self, Option<Damage>), LedgerError> {
         Self::open_front_on(Arc::new(open_dir(dir)?), dir, LedgerOptions::default())
     }
@@ -54,8 +55,8 @@ impl Ledger {
     }
 }
 
-/// Sets aside all segments and the base, because no block can be verified without the base's configurations. The base
-/// is renamed last, so that the start after a crash finds the same damage.
+/// Renames all segment files and the file `pruned` with `prefix`, because no block can be verified without the config
+/// blocks in `pruned`. That file is renamed last, so that the start after a crash finds the same damage.
 pub(super) fn set_aside_all(disk: &dyn Disk, prefix: &str) -> Result<(), DiskError> {
     set_aside_from(disk, prefix, 0, 0)?;
     if disk.list()?.iter().any(|name| name == BASE_NAME) {
@@ -64,7 +65,8 @@ pub(super) fn set_aside_all(disk: &dyn Disk, prefix: &str) -> Result<(), DiskErr
     disk.sync_names()
 }
 
-/// Sets aside everything from this offset of this segment on.
+/// Renames this segment file and all later ones with `prefix`. A copy of the segment's bytes before `offset` takes its
+/// place.
 fn set_aside_from(disk: &dyn Disk, prefix: &str, segment: u32, offset: u64) -> Result<(), DiskError> {
     let name = segment::segment_name(segment);
     let mut behind: Vec<String> = disk.list()?;
@@ -82,7 +84,8 @@ fn set_aside_from(disk: &dyn Disk, prefix: &str, segment: u32, offset: u64) -> R
     disk.sync_names()
 }
 
-/// Completes what a crash interrupted: a `.front` file replaces its segment if that is gone, and is removed otherwise.
+/// Completes an interrupted truncation of a damaged segment. A `.front` file, the copy of its intact beginning,
+/// replaces the segment if that is gone, and is removed otherwise.
 pub(in crate::ledger) fn finish(disk: &dyn Disk) -> Result<(), DiskError> {
     let names = disk.list()?;
     for (front, name) in names.iter().filter_map(|name| Some((name, name.strip_suffix(FRONT)?))) {
@@ -96,7 +99,8 @@ pub(in crate::ledger) fn finish(disk: &dyn Disk) -> Result<(), DiskError> {
     Ok(())
 }
 
-/// Copies the bytes before `offset` to a new file. The later bytes may be unreadable.
+/// Copies the bytes before `offset` of a damaged segment to a `.front` file, and returns that file's name. The later
+/// bytes may be unreadable.
 fn copy_front(disk: &dyn Disk, name: &str, offset: u64) -> Result<String, DiskError> {
     let front = format!("{name}{FRONT}");
     disk.remove(&front)?;
@@ -113,7 +117,7 @@ fn copy_front(disk: &dyn Disk, name: &str, offset: u64) -> Result<String, DiskEr
     Ok(front)
 }
 
-/// A prefix that no file name has yet.
+/// The first prefix of the form `damaged-N-` that no file in the ledger's folder has yet.
 pub(super) fn unused_prefix(disk: &dyn Disk) -> Result<String, DiskError> {
     let names = disk.list()?;
     let mut prefixes = (0_u64..).map(|number| format!("damaged-{number}-"));

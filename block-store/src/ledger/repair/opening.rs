@@ -1,7 +1,8 @@
 //! Builds the index of a damaged ledger from every record that is intact.
 //!
-//! A block that is absent between two others gets a [lost](Position::lost) position in a damaged segment, so that the
-//! heights are what they were. No file is renamed or shortened, apart from a torn tail.
+//! A block that is absent between two others gets a [placeholder](Position::lost) in a damaged segment, so that the
+//! ledger keeps its heights. Only an incomplete write at the end is cut off, and files are set aside only if no block
+//! is intact.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io::ErrorKind;
@@ -31,7 +32,8 @@ pub(super) fn recover(
     let mut opening =
         Opening { disk: &*disk, dir, flaws, index: Index::default(), gaps_since_block: Vec::new(), early: Vec::new() };
     let Some(Start { segment: first, base, statement }) = opening.start()? else {
-        // Nothing intact is left that a block could follow.
+        // The file `pruned` is damaged and no block is intact. Rename all files to `damaged-*`, and begin an empty
+        // ledger.
         front::set_aside_all(&*disk, &front::unused_prefix(&*disk)?)?;
         flaws.repairs += 1;
         return recovery::recover(disk, dir, segment_bytes);
@@ -54,13 +56,14 @@ struct Opening<'a> {
     dir: &'a Path,
     flaws: &'a mut Flaws,
     index: Index,
-    /// The segments with a gap since the last intact block, each with the height at which the gap was found.
+    /// The segments in which damage was found since the last intact block, each with the ledger's height at that point.
+    /// The lost blocks are assigned to them.
     gaps_since_block: Vec<(u32, u64)>,
     /// Certificates found since the last intact block whose own blocks have not been seen.
     early: Vec<Found>,
 }
 
-/// Where a ledger begins.
+/// Where a ledger begins: its first segment and, if it is pruned, the file `pruned` and the statement in it.
 #[derive(Default)]
 struct Start {
     segment: u32,
@@ -68,18 +71,18 @@ struct Start {
     statement: Option<Bytes>,
 }
 
-/// A file as it is on the disk. One that is missing has no handle and no bytes.
+/// What a ledger file holds, intact or damaged. A missing file has no handle and length 0.
 struct FileContent {
     file: Option<Arc<dyn DiskFile>>,
     len: u64,
     salvage: Salvage,
-    /// The end of the last page that the disk cannot read.
+    /// The offset at which the file's last unreadable page ends, or 0 if the disk can read it all.
     unreadable_until: u64,
 }
 
 impl Opening<'_> {
-    /// Finds where the ledger begins, and indexes the blocks that pruning has kept. `None` if the base is damaged and
-    /// no block is intact.
+    /// Finds where the ledger begins, and indexes the blocks that pruning has kept. `None` if the file `pruned` is
+    /// damaged and no block is intact.
     fn start(&mut self) -> Result<Option<Start>, LedgerError> {
         let mut remains = self.read(BASE_NAME, BASE_SEGMENT)?;
         let what = match Base::load(self.disk, self.dir) {
@@ -105,7 +108,8 @@ impl Opening<'_> {
         kept.retain(|number, entry| *number == 0 || entry.certificate.is_some());
         let (segment, last) = match self.first_block()? {
             Some(Found { number: 0, position, .. }) => {
-                // The segments begin at block 0, so they hold every block that the damaged base had.
+                // The segments begin at block 0, so they hold every block that the damaged file `pruned` had. Delete
+                // that file.
                 tracing::warn!("a ledger has its blocks from block 0 on, and goes on without a file: {what}");
                 self.disk.remove(BASE_NAME)?;
                 self.flaws.repairs += 1;
@@ -130,7 +134,7 @@ impl Opening<'_> {
         matches!(head, Ok(Err(HeadError::Version(PRUNED_VERSION))))
     }
 
-    /// The lowest block that a segment holds.
+    /// The first intact block record in the ledger's segment files.
     fn first_block(&mut self) -> Result<Option<Found>, LedgerError> {
         for number in numbers(self.disk)? {
             let records = self.read(&segment::segment_name(number), number)?.salvage.records;
@@ -169,8 +173,9 @@ impl Opening<'_> {
         if recovery::is_begun_only(&*file, len)? {
             return Ok(None);
         }
-        // Cut off a torn tail only if the head is intact and the tail readable: without the head's salt, or in an
-        // unreadable page, a `Synced` record cannot be recognised.
+        // Cut off an incomplete last write only if the file's header is intact and its end readable. Otherwise a
+        // `Synced` record, which would prove those bytes durable, could be overlooked: it is recognised by the salt in
+        // the header.
         let torn = salvage.gaps.iter().map(|gap| gap.start).find(|start| *start >= salvage.synced);
         if let Some(torn) = torn.filter(|torn| salvage.head.is_ok() && *torn >= unreadable_until) {
             tracing::warn!(file = name, offset = torn, "cut off the torn tail that a crash left in a ledger");
@@ -183,7 +188,8 @@ impl Opening<'_> {
             return Ok(None);
         }
         self.enter(number, &salvage)?;
-        // Rewrite only from `salvage.synced` on: earlier bytes are durable, and may be unreadable.
+        // Make the file durable by rewriting only the bytes after its last known sync. Earlier bytes are durable
+        // already, and may be unreadable.
         match write_again(&*file, salvage.synced.min(len), len).map_err(LedgerError::from) {
             Err(error) if error.is_damage() => file.sync()?,
             written => written?,
@@ -191,7 +197,7 @@ impl Opening<'_> {
         Ok(Some(len))
     }
 
-    /// Do these records continue the index without anything missing?
+    /// Whether these records continue the index with no block missing, and with no certificate before its block.
     fn follows(&self, records: &[Found]) -> bool {
         let mut height = self.index.height();
         records.iter().filter(|found| found.number >= self.index.first()).all(|found| {
@@ -295,8 +301,8 @@ impl Opening<'_> {
         Ok(())
     }
 
-    /// Completes the index. Certificates are written nearly in order, so one that is absent below a later one is marked
-    /// as lost.
+    /// Completes the index. A block without a certificate is marked as damaged if a later block has one, because
+    /// certificates are written nearly in order.
     fn finish(self) -> Index {
         let Self { mut index, flaws, gaps_since_block, .. } = self;
         flaws.cut_at = gaps_since_block.first().map(|(_, height)| *height).filter(|height| *height == index.height());

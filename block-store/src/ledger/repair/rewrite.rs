@@ -2,7 +2,7 @@
 //!
 //! A damaged segment is written anew beside the old file, which stays until a rename replaces it. A crash leaves either
 //! the old or the new. The damaged bytes are copied into the new file while a record of the segment is still lost, or
-//! while it is unknown what the damage has cost, so that every start finds the damage again.
+//! while the damage may have cost an unknown number of the newest blocks, so that every start finds the damage again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -21,7 +21,7 @@ use crate::ledger::{Ledger, LedgerError, StoredBlock, check_size};
 
 type Replacements = BTreeMap<u64, Arc<StoredBlock>>;
 
-/// A damaged segment.
+/// The bytes of a damaged segment file, and the ranges in it that hold no intact record.
 #[derive(Clone, Copy)]
 struct DamagedSegment<'a> {
     bytes: &'a [u8],
@@ -30,20 +30,22 @@ struct DamagedSegment<'a> {
     is_cut: bool,
 }
 
-/// A segment that has been written anew.
+/// The new file that replaces a damaged segment, with the positions of its records.
 struct Rewritten {
     head: Head,
     len: u64,
     places: Vec<(Kind, u64, Position)>,
     summary: Summary,
     lost: BTreeSet<u64>,
-    /// Where the damaged bytes are in the new file, if they were copied.
+    /// The range in the new file to which the old file's damaged bytes were copied, so that every start finds the
+    /// damage. `None` if the repair is complete.
     remains: Option<Range<u64>>,
 }
 
 impl Ledger {
-    /// Replaces the lost records of these blocks. The caller has verified their certificates, that their headers belong
-    /// to this chain, and the data of block 0. Appends and reads go on meanwhile.
+    /// Repairs the ledger with these encoded blocks from other nodes, replacing damaged records. The caller has
+    /// verified their certificates, that their headers belong to this chain, and the data of block 0. Appends and reads
+    /// go on meanwhile.
     pub fn mend(&self, blocks: &[Bytes]) -> Result<(), LedgerError> {
         let mut given = Replacements::new();
         for encoded in blocks {
@@ -58,7 +60,7 @@ impl Ledger {
         given.values().try_for_each(|block| self.certify(block.number, certificate_of(block)?))
     }
 
-    /// Repairs the files whose damage has cost no block that is still missing.
+    /// Rewrites the damaged segment files that need no block from another node to be whole again.
     pub fn mend_files(&self) -> Result<(), LedgerError> {
         let segments: BTreeSet<u32> = {
             let (state, flaws) = (self.state(), self.flaws());
@@ -99,9 +101,9 @@ impl Ledger {
         Ok(())
     }
 
-    /// Corrects single flipped bits of `records` in `old`, and marks as lost any record with other damage and no
-    /// replacement in `given`. Returns true if that damage is new. The old file must then stay, because the next read
-    /// may succeed.
+    /// Checks the `records` in `old`, the bytes of a segment that is being rewritten. Corrects single flipped bits, and
+    /// marks as lost any record with other damage and no replacement in `given`. Returns true if such damage is new.
+    /// The old file must then stay, because the next read may succeed.
     fn finds_more_damage(
         &self,
         segment: u32,
@@ -190,7 +192,8 @@ impl Ledger {
     }
 }
 
-/// Writes these records of the old segment, or their replacements, to the file [`NEW`], and syncs it.
+/// Writes a repaired copy of a segment to the file [`NEW`], and syncs it. Each of `records` is copied if it is intact,
+/// and otherwise taken from `given`.
 fn write(
     disk: &dyn Disk,
     head: Head,
@@ -238,7 +241,8 @@ fn write(
     Ok(new)
 }
 
-/// Appends the damaged bytes of the old segment, between zeros so that they cannot pass for records.
+/// Appends the damaged bytes of the old segment to its rewritten file, between zeros so that they cannot pass for
+/// records.
 fn append_remains<'a>(
     file: &dyn DiskFile,
     start: u64,
@@ -252,5 +256,5 @@ fn append_remains<'a>(
     Ok(start..end)
 }
 
-/// The name of a rewritten segment until it is complete.
+/// The temporary file name of a repaired segment, until that file is complete.
 pub(super) const NEW: &str = "repair.new";

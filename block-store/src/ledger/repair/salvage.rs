@@ -2,8 +2,8 @@
 //!
 //! Behind a record whose length is destroyed, the next record must be searched for, and an envelope may hold bytes that
 //! look like one. Such a forgery ends in the middle of the block around it. So a run of records is certain if it begins
-//! where a record is known to end, or reaches a `Synced` record with the salt or the end of the file. Any other run
-//! counts only if its blocks fit before those that follow.
+//! where a record is known to end, or reaches a `Synced` record with the segment's secret salt or the end of the file.
+//! Any other run counts only if its blocks fit before those that follow.
 
 use std::ops::Range;
 use std::path::Path;
@@ -20,7 +20,7 @@ use crate::ledger::segment::{self, BadRecord, HEAD_BYTES, Head, HeadError, Kind,
 #[derive(Debug)]
 pub(super) struct Salvage {
     pub head: Result<Head, HeadError>,
-    /// Blocks and certificates, in the order of the file.
+    /// The intact block and certificate records, in the order of the file.
     pub records: Vec<Found>,
     /// The byte ranges that hold no intact record, in order.
     pub gaps: Vec<Range<u64>>,
@@ -30,7 +30,7 @@ pub(super) struct Salvage {
     pub synced: u64,
 }
 
-/// An intact record.
+/// An intact block or certificate record in a damaged segment.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Found {
     pub kind: Kind,
@@ -48,7 +48,7 @@ struct Run {
     is_certain: bool,
 }
 
-/// The first `len` bytes of a file, with zeros for what the disk cannot read.
+/// Reads the first `len` bytes of a file, with zeros for the pages that the disk cannot read.
 pub(super) fn load(file: &dyn DiskFile, len: u64) -> Result<Vec<u8>, LedgerError> {
     load_with_unreadable_end(file, len).map(|(bytes, _)| bytes)
 }
@@ -159,7 +159,8 @@ impl Found {
     }
 }
 
-/// Where the next record begins behind the bad one that has ended this run, and whether that is certain.
+/// The offset of the next intact record after the bad one at the end of `run`, and whether it is certain to be a real
+/// record. One that is found by searching may be forged inside an envelope.
 fn resume(bytes: &[u8], run: &Run, budget: &mut usize) -> Option<(usize, bool)> {
     let bad = run.bytes.end;
     let by_length = segment::declared_len(&bytes[bad..]).map(|len| bad + len);
@@ -176,7 +177,8 @@ fn resume(bytes: &[u8], run: &Run, budget: &mut usize) -> Option<(usize, bool)> 
     (bad + 1..bytes.len()).find(is_record).map(|at| (at, false))
 }
 
-/// Keeps the runs that are certain, and those whose last block fits before the next kept run. Empties the others.
+/// Discards the runs of records that may be forged inside an envelope. A run stays if it is known to be real, or if its
+/// last block fits before the next kept run.
 fn confirmed_runs(mut runs: Vec<Run>) -> Vec<Run> {
     let mut next: Option<Found> = None;
     for run in runs.iter_mut().rev() {
@@ -195,10 +197,10 @@ fn confirmed_runs(mut runs: Vec<Run>) -> Vec<Run> {
     runs
 }
 
-/// The unit in which a disk fails to read.
+/// The size of the unit in which a damaged disk fails to read.
 const PAGE_BYTES: usize = 4096;
 
-/// The search for records checksums at most this multiple of the file's size, whatever an envelope holds. After that it
-/// tries only records of up to `CHEAP_BYTES`.
+/// Bounds the search for records behind damage: it checksums at most this multiple of the file's size, whatever an
+/// envelope holds. After that it tries only records of up to `CHEAP_BYTES`.
 const SEARCH_FACTOR: usize = 16;
 const CHEAP_BYTES: usize = 64;

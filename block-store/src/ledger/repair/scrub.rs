@@ -1,6 +1,7 @@
 //! Reads the files of an open ledger over and over, so that damage is found before a reader meets it.
 //!
-//! The scrub bypasses the ledger's cache and open files, and leaves only the last segment in the page cache.
+//! This check, the scrub, bypasses the ledger's block cache and open files, and leaves only the last segment in the
+//! page cache.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, Weak};
@@ -15,15 +16,16 @@ use crate::ledger::{Ledger, LedgerError, summary};
 /// The progress of one round of checking a ledger's files for damage.
 #[derive(Clone, Copy, Debug)]
 pub struct Scrub {
-    /// Selects the file at which the round starts. Files are taken cyclically, with the base after the last segment.
+    /// A random number that selects the file at which the round starts. Files are taken cyclically, with the file
+    /// `pruned` after the last segment.
     start: u32,
-    /// The first and the last segment when the round began. Fixed for the round, because a growing cycle would skip
-    /// files.
+    /// The numbers of the ledger's first and last segment when the round began. They stay fixed for the round, because
+    /// a growing cycle would skip files.
     ends: Option<(u32, u32)>,
     /// How many files of this round have been checked.
     done: u32,
-    /// The segment that is being read, its salt (which shows whether the file was replaced), and the offset of its next
-    /// record.
+    /// Where to continue in a partly checked file: its segment number, the random salt from its header (which shows
+    /// whether the file was replaced), and the offset of its next record.
     within: Option<(u32, [u8; segment::SALT_BYTES], u64)>,
 }
 
@@ -32,14 +34,15 @@ impl Scrub {
     #[must_use]
     pub fn begin() -> Self {
         let mut start = [0; 4];
-        // A failure is harmless: any starting number will do.
+        // Ignore a failure of the random generator: the check for damage may start at any file.
         let _ = aws_lc_rs::rand::fill(&mut start);
         Self { start: u32::from_be_bytes(start), ends: None, done: 0, within: None }
     }
 
-    /// Reads these ledgers at this pace, for ever. They take turns, so a large one holds up no other.
+    /// Checks the files of `ledgers` for damage, for ever, reading `bytes_per_second`. The ledgers take turns, so a
+    /// large one holds up no other. Returns at once if the rate is 0.
     pub async fn run(ledgers: impl Fn() -> Vec<Arc<Ledger>>, bytes_per_second: u64) {
-        // Each ledger with its progress, and the time at which its round began or will begin.
+        // Each open ledger, the progress of its check for damage, and the time at which that round began or will begin.
         let mut rounds: Vec<(Weak<Ledger>, Self, Instant)> = Vec::new();
         if bytes_per_second == 0 {
             return;
@@ -72,8 +75,8 @@ impl Scrub {
 }
 
 impl Ledger {
-    /// Verifies about `bytes_max` further bytes. Returns how many were read, or `None` when the round is over. Findings
-    /// go into the [damage report](Ledger::damage_report).
+    /// Checks about `bytes_max` further bytes of the ledger's files for damage. Returns how many were read, or `None`
+    /// once all files are checked. Findings go into the [damage report](Ledger::damage_report).
     pub fn scrub(&self, scrub: &mut Scrub, bytes_max: u64) -> Result<Option<u64>, LedgerError> {
         let _alone = self.swept_below.lock().unwrap_or_else(PoisonError::into_inner);
         let state = self.state();
@@ -98,7 +101,8 @@ impl Ledger {
             while read < bytes_max && scanner.next().ok()?.is_some() {
                 read = scanner.offset() - from;
             }
-            // Readers that keep up, and a start after a failed sync, count on the cached end of the last segment.
+            // Drop what was read from the OS page cache, except in the last segment. Readers that keep up, and a start
+            // after a failed sync, rely on its cached end.
             if segment != last {
                 file.release(0..scanner.offset());
             }
@@ -164,7 +168,7 @@ const STEP_BYTES_MIN: u64 = 64 << 10;
 /// The delay before a ledger's first scrub, since a starting node needs the disk for other work.
 const FIRST_ROUND_AFTER: Duration = Duration::from_secs(5);
 
-/// The pause between two rounds over one ledger.
+/// The pause between two complete checks of one ledger for damage.
 const ROUND_PAUSE: Duration = Duration::from_secs(20);
 
 const IDLE_PAUSE: Duration = Duration::from_secs(1);

@@ -1,4 +1,4 @@
-//! Reads the `damaged-*` files that [`Ledger::open_front`] leaves: they may hold the only copy of intact blocks.
+//! Reads the `damaged-*` files, which [`Ledger::open_front`] sets aside. They may hold the only copy of intact blocks.
 
 use replica_host::disk::Disk;
 
@@ -15,19 +15,20 @@ enum ImportMode {
 }
 
 impl Ledger {
-    /// Reads all `damaged-*` files, so that the [report](Ledger::damage_report) covers them. False if there is none.
+    /// Reads all `damaged-*` files that an earlier repair has set aside, so that the [report](Ledger::damage_report)
+    /// covers them. False if there is none.
     pub fn survey_set_aside(&self) -> Result<bool, LedgerError> {
         while self.survey_one_set_aside()?.is_some() {}
         Ok(!self.flaws().set_aside.is_empty())
     }
 
-    /// The newest intact block in the `damaged-*` files that have been read.
+    /// The number of the newest intact block in the set-aside `damaged-*` files that have been read.
     #[must_use]
     pub fn newest_set_aside(&self) -> Option<u64> {
         self.flaws().set_aside.values().flatten().map(|run| run.end - 1).max()
     }
 
-    /// Appends those blocks of the `damaged-*` files that continue the chain. The files stay.
+    /// Appends those blocks of the set-aside `damaged-*` files that continue the chain. The files are not deleted.
     pub fn take_back_set_aside(&self) -> Result<(), LedgerError> {
         self.take_set_aside(ImportMode::Copies)
     }
@@ -49,8 +50,8 @@ impl Ledger {
         names.retain(|name| name.ends_with(".seg"));
         let incident = |name: &String| name.split('-').nth(1).map(str::to_owned);
         for files in names.chunk_by(|one, other| incident(one) == incident(other)) {
-            // Search from the last file backwards, so that a start reads only one file if the ledger has all the
-            // blocks.
+            // Find the first `damaged-*` file with blocks that the ledger lacks. Search backwards, so that a start
+            // reads only one file if the ledger has all the blocks.
             let mut from = files.len();
             while from > 0 {
                 from -= 1;
@@ -64,7 +65,8 @@ impl Ledger {
                 let (bytes, salvage) = self.read_set_aside(name)?;
                 let in_place = (taking == ImportMode::Positions).then(|| self.state().files.number_set_aside(name));
                 for found in &salvage.records {
-                    // A corrected bit is still wrong in the file, so such a record is copied instead of read in place.
+                    // A flipped bit was corrected only in memory and is still wrong in the `damaged-*` file, so such a
+                    // record is copied into the ledger instead of being read in place.
                     let range = found.position.range();
                     let is_intact = !salvage.corrected.iter().any(|(offset, _)| range.contains(offset));
                     let place = in_place.filter(|_| is_intact).map(|segment| Position { segment, ..found.position });
@@ -120,9 +122,9 @@ impl Ledger {
         Ok((bytes, salvage))
     }
 
-    /// Takes one record of a `damaged-*` file if the ledger needs it: by its position if `place` is given, or else as a
-    /// copy. The files and the ledger have equal blocks below `shared`; above, they may differ after a disaster
-    /// recovery.
+    /// Imports one record of a `damaged-*` file if the ledger needs it: by indexing `place` if that is given, or else
+    /// as a copy. A certificate is taken only below `shared`, the height up to which the files and the ledger are known
+    /// to have equal blocks. Above it, they may differ after a disaster recovery.
     fn take_back(
         &self,
         found: &Found,
@@ -139,7 +141,8 @@ impl Ledger {
         if !is_wanted {
             return Ok(());
         }
-        // A block in the cache would not get a certificate that only the index knows.
+        // Index the record in place, unless its block is cached: the cached block would not get a certificate that only
+        // the index knows.
         if let Some(place) = place.filter(|_| self.cached(number).is_none()) {
             let mut state = self.state();
             if is_block {

@@ -45,7 +45,7 @@ fn signature(policy: &SignaturePolicyEnvelope, bytes: &[u8]) -> String {
     let mut text = String::new();
     if write_rule(policy.rule.as_ref().unwrap_or(&SignaturePolicy::default()), &principals, limit, &mut text).is_break()
     {
-        // Without the digest, two policies that differ only after the truncation would print alike.
+        // Append the policy's digest. Without it, two policies that differ only after the truncation would print alike.
         let digest = hex::encode(Sha256::digest(bytes));
         text.push_str(&format!("... (cut short, SHA-256 {digest}; `channel inspect --json` shows all)"));
     }
@@ -102,8 +102,8 @@ fn principal(message: &MspPrincipal, depth: usize) -> String {
 }
 
 const COMBINED_DEPTH_MAX: usize = 8;
-/// The bytes of text allowed for each byte of a policy. A leaf has four bytes, and the name of a certificate seldom
-/// more than a hundred.
+/// How many bytes of text a printed signature policy may have for each byte of its encoding. A `signed_by` rule has
+/// four bytes, and the name of a certificate seldom more than a hundred.
 const TEXT_PER_BYTE: usize = 32;
 const TEXT_BYTES_BASE: usize = 4 << 10;
 const TEXT_BYTES_MAX: usize = 1 << 20;

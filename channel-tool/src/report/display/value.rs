@@ -17,10 +17,11 @@ use prost::Message;
 
 use super::certificate;
 
-/// Lines of text that are made on demand, because an entry of two bytes can give a line of a hundred.
+/// The lines of text that describe a configuration value. They are made on demand to bound memory, because a protobuf
+/// entry of two bytes can give a line of a hundred.
 pub type Lines = Box<dyn Iterator<Item = String>>;
 
-/// The lines that describe a value, whose type follows from its key.
+/// The lines that describe a configuration value, whose type follows from its key.
 pub fn value_lines(key: &str, bytes: &Bytes) -> Lines {
     match key {
         "HashingAlgorithm" => decode(bytes, |message: HashingAlgorithm| one(message.name)),
@@ -67,8 +68,8 @@ fn one(line: impl Into<String>) -> Lines {
     Box::new(once(line.into()))
 }
 
-/// Lists the capabilities. A group mark that holds shared settings gets a line for each setting, so that a diff shows
-/// the settings that change.
+/// Lists the capabilities. A capability that encodes the group's shared settings gets a line for each setting, so that
+/// a diff shows the settings that change.
 fn capabilities(message: Capabilities) -> Lines {
     let (mut names, mut settings) = (Vec::new(), Vec::new());
     for name in message.capabilities.into_keys() {

@@ -19,8 +19,9 @@ use crate::report::display::{Report, line};
 /// The verified signatures of an update.
 #[derive(Debug, Default)]
 pub struct Signers {
-    /// The valid identities whose signatures count. Invalid identities are left out, although a principal of nominal
-    /// anonymity would accept one. That affects only the report: the verdict on the update does not use this list.
+    /// The valid identities whose signatures on the update count. Invalid identities are left out, although an
+    /// `ANONYMITY` principal of type `NOMINAL` would accept one. That affects only the report: the verdict on the
+    /// update does not use this list.
     good: Vec<Identity>,
     lines: Vec<String>,
 }
@@ -83,8 +84,8 @@ pub fn describe_authorisation(current: &Bundle, changed: &[ElementKey], signers:
     }
 }
 
-/// Whether the element's parent group changes too. A new element then needs no signature of its own: the parent's
-/// `mod_policy` applies.
+/// Whether the update also changes the configuration group that contains `element`. A new element then needs no
+/// signature of its own: that group's `mod_policy` applies.
 fn is_listed(changed: &[ElementKey], element: &ElementKey) -> bool {
     let parent = element.path().rsplit_once('/').map(|(parent, _)| parent);
     changed.iter().any(|other| other.kind() == ElementKind::Group && Some(other.path()) == parent)

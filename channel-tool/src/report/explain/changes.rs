@@ -44,9 +44,9 @@ fn describe_change(path: &str, old: Content<'_>, new: Content<'_>, report: &mut 
     if matches!(new, Content::Group(_)) {
         return;
     }
-    // Print only the lines that differ, because lists may be long.
+    // Print only the lines in which the old and the new value differ, because a value may be a long list.
     for (side, these, others) in [("old", old, new), ("new", new, old)] {
-        // Use `extend`, because `collect` would hold all repeated lines in memory at once.
+        // Fill the set with `extend`, because `collect` would first buffer all lines in memory, repeated ones included.
         let mut distinct = BTreeSet::new();
         distinct.extend(lines(path, others));
         lines(path, these)

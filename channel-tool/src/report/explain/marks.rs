@@ -1,11 +1,11 @@
-//! The part of the report that says what a change of group marks means.
+//! The part of the report on a change of group marks: the orderer capabilities that are part of a group's id.
 
 use block_store::group::ordering_group;
 use fabric_channel::{Bundle, ChannelConfig, group_marks};
 
 use crate::report::display::{Report, line};
 
-/// Prints the consequences of new group marks.
+/// Prints the consequences of new group marks, the orderer capabilities that select a group and its shared settings.
 ///
 /// # Errors
 /// The nodes would refuse the marks.
@@ -46,7 +46,7 @@ pub fn check_marks(current: &Bundle, next: &ChannelConfig, report: &mut Report) 
     Ok(())
 }
 
-/// How many members a new group of this configuration needs to begin: a number, or "all".
+/// How many members a new group of this configuration needs to begin, as text: a number, or "all".
 pub(super) fn founders(config: &ChannelConfig) -> String {
     let fewer_than_all = ordering_group(config).ok().and_then(|group| {
         let view = group.view();
