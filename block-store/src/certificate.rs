@@ -24,7 +24,7 @@
 //! value, and compares the config block named there with the one that it knows. Consenters that share an identity count
 //! as one signer, so their blocks may have to be certified again after they are fetched.
 
-mod seats;
+mod consenter_counts;
 #[cfg(test)]
 mod tally_tests;
 pub mod time;
@@ -42,7 +42,7 @@ use mod_smart::{FaultModel, ReplicaId, Voters};
 use prost::Message as _;
 use replica_host::stages::Stage;
 
-pub use self::seats::Seats;
+pub use self::consenter_counts::Seats;
 use crate::consenter_history::{HistoryError, config_of, last_config};
 use crate::group::OrderingGroup;
 use crate::ledger::Ledger;
@@ -229,7 +229,7 @@ impl CertificateVerifier {
     /// several orderer organisations, each counts for no more signers than it runs consenters, so that it cannot pose
     /// as a quorum by issuing identities.
     #[must_use]
-    pub fn certifies_alone(&self, header: &BlockHeader, slot0: &Metadata, seats: &Seats) -> bool {
+    pub fn certifies_alone(&self, header: &BlockHeader, slot0: &Metadata, counts: &Seats) -> bool {
         let Self(verifier) = self;
         if self.verify(header, slot0) != Verdict::Certified {
             return false;
@@ -241,7 +241,7 @@ impl CertificateVerifier {
         let orderers = verifier.accepted_orderers(&signers);
         let counted = match verifier.orderer_msps.len() {
             1 => orderers.len(),
-            _ => seats.consenters_counted(orderers.iter().map(|identity| identity.msp_id())),
+            _ => counts.consenters_counted(orderers.iter().map(|identity| identity.msp_id())),
         };
         view.is_believable(view.replicas().take(counted).collect())
     }

@@ -19,7 +19,7 @@ pub struct Turns {
     join: Tip,
     /// Maps endpoint addresses to consenters, to tell when `f + 1` different orderers agree. If `None`, a single
     /// endpoint is believed.
-    witnesses: Option<ConsenterAddresses>,
+    addresses: Option<ConsenterAddresses>,
     /// How often this follower has discarded its pulled chain and begun again.
     attempt: usize,
     taken: usize,
@@ -30,7 +30,7 @@ pub struct Turns {
     unfitting: BTreeSet<String>,
     /// The orderer endpoint that has sent the newest pulled block.
     newest_from: Option<String>,
-    wait: Wait,
+    answers: Answers,
     /// The newest block number that the channel's orderers have reported.
     newest: u64,
     /// How often the timeout for a block that is known to exist has been doubled, because blocks are large or the
@@ -40,7 +40,7 @@ pub struct Turns {
 
 /// What the orderer endpoints have answered since the follower last got a block.
 #[derive(Clone, Debug, Default)]
-struct Wait {
+struct Answers {
     turns: usize,
     is_lacked: bool,
     has_timed_out: bool,
@@ -52,7 +52,7 @@ struct Wait {
     contradictions: usize,
 }
 
-impl Wait {
+impl Answers {
     /// Counts a block that does not continue our chain, and returns whether to give the chain up. A channel may have
     /// too few endpoints to be sure of a correct one. Then it is enough that all `sources` endpoints keep contradicting
     /// the chain. `against` is how many do.
@@ -104,18 +104,18 @@ impl Turns {
     /// Creates the rotation for a follower that lacks the blocks from `next` on. `attempt` counts how often it has
     /// begun again, so that each attempt starts at another orderer endpoint.
     #[must_use]
-    pub fn new(join: Tip, witnesses: Option<ConsenterAddresses>, attempt: usize, next: u64) -> Self {
-        let (unfitting, newest_from, wait) = Default::default();
+    pub fn new(join: Tip, addresses: Option<ConsenterAddresses>, attempt: usize, next: u64) -> Self {
+        let (unfitting, newest_from, answers) = Default::default();
         Self {
             join,
-            witnesses,
+            addresses,
             attempt,
             taken: 0,
             next,
             pause: PAUSE_MIN,
             unfitting,
             newest_from,
-            wait,
+            answers,
             newest: 0,
             doublings: 0,
         }
@@ -160,18 +160,18 @@ impl Turns {
 
     /// Updates the map from endpoint addresses to consenters for the newest configuration. `None` if its consenters
     /// form no valid group.
-    pub fn on_witnesses(&mut self, witnesses: Option<ConsenterAddresses>) {
-        self.witnesses = witnesses;
+    pub fn on_witnesses(&mut self, addresses: Option<ConsenterAddresses>) {
+        self.addresses = addresses;
     }
 
     /// Forgets the answers so far, after the ledger has skipped pruned blocks and begins at block `first`.
     pub fn on_fast_forward(&mut self, first: u64) {
-        *self = Self { taken: self.taken, ..Self::new(self.join, self.witnesses.take(), self.attempt, first) };
+        *self = Self { taken: self.taken, ..Self::new(self.join, self.addresses.take(), self.attempt, first) };
     }
 
     /// Forgets the answers so far because the orderers' addresses have changed, and no orderer may count twice.
     pub fn on_other_addresses(&mut self) {
-        (self.unfitting, self.wait, self.pause) = (BTreeSet::new(), Wait::default(), PAUSE_MIN);
+        (self.unfitting, self.answers, self.pause) = (BTreeSet::new(), Answers::default(), PAUSE_MIN);
     }
 
     /// Records why pulling from the endpoint `source` has ended, and says what to do next. `sources` is the number of
@@ -179,7 +179,7 @@ impl Turns {
     pub fn on_end(&mut self, (source, sources): (&str, usize), next: u64, end: End) -> Next {
         let has_advanced = std::mem::replace(&mut self.next, next) < next;
         if has_advanced {
-            (self.wait, self.newest_from) = (Wait::default(), Some(source.to_owned()));
+            (self.answers, self.newest_from) = (Answers::default(), Some(source.to_owned()));
             self.doublings = match next {
                 _ if next <= self.join.number => self.doublings.saturating_sub(1),
                 _ if next <= self.newest => self.doublings,
@@ -191,22 +191,22 @@ impl Turns {
             End::Over => return Next::Turn(Duration::ZERO),
             End::OtherJoinBlock => return self.misled_by(source),
             End::Silent => {
-                self.wait.forbidding.remove(source);
+                self.answers.forbidding.remove(source);
                 // An endpoint that has contradicted our chain earlier is silent this time. So its address also leads to
                 // an orderer that does not contradict us, and the count of contradictions starts again.
-                if self.wait.contradicting.contains(source) {
-                    self.wait.contradictions = 0;
+                if self.answers.contradicting.contains(source) {
+                    self.answers.contradictions = 0;
                 }
             }
-            End::Forbidden => _ = self.wait.forbidding.insert(source.to_owned()),
-            End::Lacks => self.wait.is_lacked = true,
+            End::Forbidden => _ = self.answers.forbidding.insert(source.to_owned()),
+            End::Lacks => self.answers.is_lacked = true,
             End::Unfit | End::Contradicts if next <= self.join.number => {
                 self.unfitting.insert(source.to_owned());
                 // Count the endpoint that has sent the pulled chain as contradicting too. It may never contradict its
                 // own blocks, so waiting for all endpoints would never end.
                 let chain_source = self.newest_from.iter().filter(|it| !self.unfitting.contains(*it)).count();
                 if self.suffice(&self.unfitting)
-                    || self.wait.count_contradiction(self.unfitting.len() + chain_source, sources)
+                    || self.answers.count_contradiction(self.unfitting.len() + chain_source, sources)
                 {
                     return self.misled_by(self.newest_from.as_deref().unwrap_or("an earlier source"));
                 }
@@ -214,22 +214,23 @@ impl Turns {
             End::Contradicts => {
                 // If an endpoint contradicts our chain a second time, all others have been tried in between, and none
                 // has continued the chain.
-                let is_again = !self.wait.contradicting.insert(source.to_owned());
-                let against = self.wait.contradicting.len();
-                if is_again && self.suffice(&self.wait.contradicting) || self.wait.count_contradiction(against, sources)
+                let is_again = !self.answers.contradicting.insert(source.to_owned());
+                let against = self.answers.contradicting.len();
+                if is_again && self.suffice(&self.answers.contradicting)
+                    || self.answers.count_contradiction(against, sources)
                 {
                     return Next::Lost;
                 }
             }
-            End::Failed => self.wait.contradictions = 0,
+            End::Failed => self.answers.contradictions = 0,
             End::Unfit => {}
         }
-        self.wait.turns += 1;
-        self.wait.has_timed_out |= end == End::Silent && !has_advanced && next <= self.newest.max(self.join.number);
-        let ends_round = !has_advanced && self.wait.turns.is_multiple_of(sources.max(1));
+        self.answers.turns += 1;
+        self.answers.has_timed_out |= end == End::Silent && !has_advanced && next <= self.newest.max(self.join.number);
+        let ends_round = !has_advanced && self.answers.turns.is_multiple_of(sources.max(1));
         // Double the block timeout only after a whole round in which no endpoint was in time. Otherwise a faulty one
         // could buy time to withhold blocks.
-        if ends_round && std::mem::take(&mut self.wait.has_timed_out) {
+        if ends_round && std::mem::take(&mut self.answers.has_timed_out) {
             self.doublings = DOUBLINGS_MAX.min(self.doublings + 1);
         }
         // No backoff after progress, or after a silent endpoint, for which the follower has waited already.
@@ -247,18 +248,18 @@ impl Turns {
     /// it.
     #[must_use]
     pub const fn is_starved(&self, sources: usize) -> bool {
-        self.wait.is_lacked && self.wait.turns >= sources
+        self.answers.is_lacked && self.answers.turns >= sources
     }
 
     /// Whether read access is denied by more orderers than may be faulty, or by all sources.
     pub fn is_forbidden<'a>(&self, mut sources: impl Iterator<Item = &'a str>) -> bool {
-        self.suffice(&self.wait.forbidding) || sources.all(|source| self.wait.forbidding.contains(source))
+        self.suffice(&self.answers.forbidding) || sources.all(|source| self.answers.forbidding.contains(source))
     }
 
     /// Whether these endpoint addresses belong to more orderers than may be faulty.
     fn suffice(&self, sources: &BTreeSet<String>) -> bool {
         let sources: Vec<&str> = sources.iter().map(String::as_str).collect();
-        !sources.is_empty() && self.witnesses.as_ref().is_none_or(|it| it.seem_to_include_correct(&sources))
+        !sources.is_empty() && self.addresses.as_ref().is_none_or(|it| it.seem_to_include_correct(&sources))
     }
 
     fn misled_by(&self, source: &str) -> Next {
@@ -303,14 +304,14 @@ mod tests {
     use super::*;
 
     /// The address map for a group of `n` consenters. An address without a port is a frontend's.
-    fn witnesses(n: usize) -> Option<ConsenterAddresses> {
+    fn addresses(n: usize) -> Option<ConsenterAddresses> {
         let hosts = ["a", "b", "c", "d", "e", "f", "g"].map(|host| (host.to_owned(), None));
         let addresses = ["a", "b", "c", "d", "a:7050", "a:7051", "b:7050"].map(|address| (address.to_owned(), None));
         Some(ConsenterAddresses::new(View::flat(GroupId([0; 32]), n).ok()?, hosts[..n].to_vec(), addresses.into()))
     }
 
     fn turns(next: u64) -> Turns {
-        Turns::new(Tip { number: 5, header_hash: [5; 32] }, witnesses(4), 0, next)
+        Turns::new(Tip { number: 5, header_hash: [5; 32] }, addresses(4), 0, next)
     }
 
     #[test]
@@ -336,7 +337,7 @@ mod tests {
         turns.on_end(("b", 4), 1, End::Forbidden);
         assert!(turns.is_forbidden(all()));
         let mut grown = turns.clone();
-        grown.on_witnesses(witnesses(7));
+        grown.on_witnesses(addresses(7));
         assert!(!grown.is_forbidden(all()));
         turns.on_end(("b", 4), 1, End::Silent);
         assert!(!turns.is_forbidden(all()));

@@ -18,64 +18,25 @@
 mod advice;
 mod certifying;
 mod changing;
+mod known;
 mod peers;
 pub mod reach;
+mod refusal;
 mod releases;
 mod typos;
 mod warnings;
 
 pub(crate) use blockcutter::update_rule::consenters::name;
 use blockcutter::update_rule::consenters::{self, ValidatedConsenters};
-use blockcutter::update_rule::{self, Signers, Stops};
+use blockcutter::update_rule::{self, Signers};
 use fabric_channel::{ChannelConfig, Consenter, Policy, check_raft_metadata};
-use mod_smart::settings::GroupSettings;
-use thiserror::Error;
 
 pub use self::advice::{WeakPolicy, weak_policy, weak_policy_warning};
 pub(crate) use self::certifying::check_without;
+pub use self::known::Known;
 pub use self::peers::sole_endpoint;
+pub use self::refusal::Refusal;
 pub use self::warnings::{Authors, of_authors};
-
-/// What a node knows of a channel besides its configuration, and needs in order to check an update.
-#[derive(Clone, Copy, Debug)]
-pub struct Known<'a> {
-    /// The identity with which each consenter signs blocks.
-    pub signers: &'a Signers,
-    /// The shared settings that apply unless the configuration names some.
-    pub settings: &'a GroupSettings,
-}
-
-impl<'a> Known<'a> {
-    fn validate(self, config: &'a ChannelConfig) -> ValidatedConsenters<'a> {
-        ValidatedConsenters::new(config, self.signers, self.settings)
-    }
-}
-
-/// Why a configuration or an update is refused. The text names the cause and the remedy.
-#[derive(Clone, Debug, PartialEq, Eq, Error)]
-pub enum Refusal {
-    /// The channel would stop under the new configuration, so the refusal is final.
-    #[error("{0}")]
-    Stops(String),
-    /// The result depends on block signers that are not known yet, or on nodes that have not answered. The same request
-    /// may pass later.
-    #[error("{0}")]
-    Undecided(String),
-}
-
-impl From<Stops> for Refusal {
-    fn from(Stops(why): Stops) -> Self {
-        Self::Stops(why)
-    }
-}
-
-impl Refusal {
-    /// Makes the refusal for a failed check. It is [`Self::Undecided`] if `passes_at_best`: the check would pass if
-    /// every silent node gave a good answer.
-    pub(crate) fn new(why: String, passes_at_best: bool) -> Self {
-        if passes_at_best { Self::Undecided(why) } else { Self::Stops(why) }
-    }
-}
 
 /// Checks an update before it is ordered, including [`update_rule`]. Returns warnings for its administrators.
 pub fn check_update(current: &ChannelConfig, next: &ChannelConfig, known: Known<'_>) -> Result<Vec<String>, Refusal> {

@@ -6,6 +6,7 @@
 
 pub mod following;
 pub mod forks;
+mod founding;
 pub mod guard;
 pub mod incarnation;
 pub mod isolation;

@@ -37,19 +37,16 @@ pub use self::evidence::{
     Claim, Consenter, Evidence, Follower, Group, Heights, Member, Presence, Relay, Role, Sources,
 };
 use self::lag::Lag;
+pub use self::lag::OVERDUE;
 pub use self::need::Need;
 use self::need::OtherMembers;
-use self::peer_ahead::{Part, PeerWatch};
 pub use self::peer_ahead::{PeerAhead, PeerRequest};
+use self::peer_ahead::{PeerWatch, ServingRole};
 use self::peer_behind::BehindWatch;
 pub use self::peer_behind::PeerBehind;
 pub use self::reason::Reason;
 use self::relay::RelayProgress;
 pub use self::verdict::{Obstacle, Verdict};
-
-/// How long a request, block or certificate may wait before the node stops serving the channel. Several leader changes
-/// fit into this time. Together with the interval between two checks it stays below the 15 s that the manual promises.
-pub const OVERDUE: Duration = Duration::from_secs(14);
 
 /// Frontends are told that this node does not serve a channel only once the cause has lasted this long. A shorter one
 /// is a normal step in opening a channel.
@@ -177,9 +174,9 @@ impl Judge {
             _ => (false, evidence.height),
         };
         let part = match self.verdict {
-            Verdict::Serving if is_alone => Part::OnlyConsenter,
-            Verdict::Serving => Part::OneOfSeveral,
-            _ => Part::NotServing,
+            Verdict::Serving if is_alone => ServingRole::OnlyConsenter,
+            Verdict::Serving => ServingRole::OneOfSeveral,
+            _ => ServingRole::NotServing,
         };
         let behind = self.behind.look(now, &requests).map(ToString::to_string);
         let ahead = self.peers.look(now, part, height, requests).map(ToString::to_string);

@@ -22,8 +22,9 @@ pub const fn imports(mark: Option<Mark>, is_joined: bool) -> bool {
     }
 }
 
-/// Whether a write-ahead log of Fabric's orderer is all that a node knows of a channel that it does not list. The blocks
-/// may be on a volume that is missing. But Fabric also keeps the log of a channel that it removes, so this is no failure.
+/// Whether a write-ahead log of Fabric's orderer is all that a node knows of a channel that it does not list. The
+/// blocks may be on a volume that is missing. But Fabric also keeps the log of a channel that it removes, so this is no
+/// failure.
 #[must_use]
 pub const fn knows_only_the_log(mark: Option<Mark>, is_removed: bool) -> bool {
     mark.is_none() && !is_removed

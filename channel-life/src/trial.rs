@@ -17,6 +17,7 @@ use fabric_channel::{ChannelConfig, Consenter, OrdererCapabilities};
 use mod_smart::{ReplicaId, View, Voters};
 
 pub use self::messages::{Inquiry, Outcome, Proposal, Standing};
+pub use crate::founding::{can_begin, founders};
 use crate::guard::{Known, Refusal, check_without, name};
 use crate::incarnation;
 
@@ -195,21 +196,6 @@ fn takes_any_orderer(current: &ChannelConfig, next: &ChannelConfig) -> bool {
     validation(current) == validation(next)
         && next.block_policy().policy().fewest_signers() == Some(1)
         && readers.and_then(|it| it.signers_lacking(&[], &|msp| current.is_orderer_msp(msp))).is_some_and(|it| it <= 1)
-}
-
-/// The consenters that stay when the configuration changes from `current` to `next`, by their replica ids in the next
-/// group.
-#[must_use]
-pub fn founders(current: &ChannelConfig, next: &ChannelConfig) -> Voters {
-    let stays = |key| current.consenters().iter().any(|consenter| consenter.pinned_key() == key);
-    (0..).zip(next.consenters()).filter(|(_, it)| stays(it.pinned_key())).map(|(at, _)| ReplicaId(at)).collect()
-}
-
-/// Whether the members `there` are enough to begin a new group. `founders` are the consenters that come to it from the
-/// channel's previous group.
-#[must_use]
-pub fn can_begin(view: &View, founders: Voters, there: Voters) -> bool {
-    view.is_founding_quorum(there) || view.may_be_founded_by(founders) && founders.iter().all(|it| there.contains(it))
 }
 
 /// Checks the members' results of a new group's test run so far. The members that have passed must be enough to open

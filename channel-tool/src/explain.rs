@@ -14,12 +14,13 @@ use prost::Message as _;
 
 use crate::arguments::ExplainArgs;
 use crate::artifact::{explained, read_bundle};
-use crate::display::{Report, line};
+use crate::files;
+use crate::report::display::{Report, line};
 use crate::report::explain::{
     Signers, check_consenters, check_effect, check_marks, check_members, describe_authorisation, describe_authors,
     describe_changes,
 };
-use crate::{files, time};
+use crate::report::time;
 
 /// Explains an update; fails if it would be refused.
 pub(crate) fn run(arguments: &ExplainArgs, report: &mut Report) -> anyhow::Result<()> {

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use thiserror::Error;
 
-use crate::display::in_one_line;
+use crate::report::display::in_one_line;
 
 /// A usage error: the arguments are invalid or contradict each other.
 #[derive(Debug, Error)]

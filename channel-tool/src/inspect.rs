@@ -6,8 +6,8 @@ mod update;
 
 use crate::arguments::InspectArgs;
 use crate::artifact::Artifact;
-use crate::display::Report;
-use crate::{display, json};
+use crate::json;
+use crate::report::display::{self, Report};
 
 /// Shows a file, as text or as JSON.
 pub(crate) fn run(arguments: &InspectArgs, report: &mut Report) -> anyhow::Result<()> {

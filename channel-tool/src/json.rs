@@ -4,34 +4,13 @@
 //! shown under `unknown_fields`.
 
 mod definition;
+mod fields;
 mod lazy;
 mod message;
 mod msp;
 mod policy;
 mod tree;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 pub(crate) use definition::read_organization;
-use lazy::{Json, object};
 pub(crate) use message::{block, config_update, envelope, update_content};
-use serde_json::Value;
 pub(crate) use tree::config;
-
-fn base64(bytes: &[u8]) -> Value {
-    Value::String(STANDARD.encode(bytes))
-}
-
-fn base64_list(list: Vec<bytes::Bytes>) -> Json {
-    Json::list(list, |bytes| base64(&bytes))
-}
-
-/// Converts an optional message to JSON. An absent message is `null`.
-fn optional<T, J: Into<Json>>(message: Option<T>, to_json: impl FnOnce(T) -> J) -> Json {
-    message.map_or(Json::NULL, |message| to_json(message).into())
-}
-
-/// Decodes these bytes as a message and converts it to JSON. Bytes that do not decode become Base64.
-fn decoded<M: prost::Message + Default, J: Into<Json>>(bytes: &bytes::Bytes, to_json: impl FnOnce(M) -> J) -> Json {
-    M::decode(bytes.clone()).map_or_else(|_| base64(bytes).into(), |message| to_json(message).into())
-}

@@ -28,8 +28,6 @@ mod verify;
 use arguments::{Arguments, Command};
 pub use failure::{Usage, describe, exit_code};
 
-use crate::report::{display, time};
-
 /// Runs one command and writes its output to `report`. Errors of the writer are ignored.
 ///
 /// # Errors

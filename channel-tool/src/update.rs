@@ -13,8 +13,8 @@ use fabric_channel::authoring::edit::{BatchEdit, set_acl, set_endpoints, unset_a
 
 use crate::arguments::{AclArgs, BatchSizeArgs, ComputeArgs, EndpointsArgs, OrgCommand, UpdateCommand};
 use crate::artifact::read_config;
-use crate::display::Report;
 use crate::failure::usage;
+use crate::report::display::Report;
 
 /// Runs one subcommand of `channel update`.
 pub(crate) fn run(command: UpdateCommand, report: &mut Report) -> anyhow::Result<()> {

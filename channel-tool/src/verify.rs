@@ -5,24 +5,20 @@
 //! Beyond what peers refuse, a block has to name the latest configuration block, by which nodes that join find their
 //! configuration. See fabric-channel/CONTRACT.md#config-transactions and fabric-channel/CONTRACT.md#block-verification.
 
+mod block_files;
 mod chain;
 mod evidence;
 mod start;
 
-use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use anyhow::Context as _;
 
-use anyhow::{Context as _, bail};
-use chain::Chain;
-use fabric_proto::common::Block;
-use prost::Message as _;
-
+use self::block_files::{by_number, read_block};
+use self::chain::Chain;
 use crate::arguments::VerifyArgs;
-use crate::artifact::explained;
-use crate::display::{Report, line};
 use crate::failure::usage;
+use crate::report::display::{Report, line};
 use crate::report::explain::{check_genesis, describe_flaws};
-use crate::{files, time};
+use crate::report::time;
 
 /// Verifies all blocks in order of their numbers and reports the tip, or the first fault.
 pub(crate) fn run(arguments: &VerifyArgs, report: &mut Report) -> anyhow::Result<()> {
@@ -72,41 +68,4 @@ fn describe(chain: &Chain, report: &mut Report) {
         line!(report, "its time       {}", time::of_block(time));
     }
     describe_flaws(chain.config(), report);
-}
-
-/// Finds the block files among these files and folders, keyed by block number.
-fn by_number(paths: &[PathBuf]) -> anyhow::Result<BTreeMap<u64, PathBuf>> {
-    let mut files = BTreeMap::new();
-    for path in paths {
-        let found = if path.is_dir() { block_files(path)? } else { vec![path.clone()] };
-        for path in found {
-            let block = read_block(&path)?;
-            let number = block.header.with_context(|| format!("{}: a block without header", path.display()))?.number;
-            if let Some(other) = files.insert(number, path.clone()) {
-                bail!("block {number} is there twice: {} and {}", other.display(), path.display());
-            }
-        }
-    }
-    if files.is_empty() {
-        bail!("there are no blocks (in folders, files ending in .block are taken)");
-    }
-    Ok(files)
-}
-
-fn block_files(folder: &Path) -> anyhow::Result<Vec<PathBuf>> {
-    let mut files = Vec::new();
-    for entry in std::fs::read_dir(folder).with_context(|| folder.display().to_string())? {
-        let path = entry.with_context(|| folder.display().to_string())?.path();
-        if path.extension().is_some_and(|extension| extension == "block") {
-            files.push(path);
-        }
-    }
-    Ok(files)
-}
-
-fn read_block(path: &Path) -> anyhow::Result<Block> {
-    let bytes = files::read(path)?;
-    fabric_channel::bounds::check_lists(&bytes)
-        .with_context(|| format!("{}: no block of an orderer", path.display()))?;
-    explained(Block::decode(bytes.clone()), &bytes).with_context(|| format!("{}: not a block", path.display()))
 }

@@ -1,6 +1,8 @@
 //! Tests of the reader of Fabric's block files.
 #![allow(clippy::unwrap_used)]
 
+use bytes::Bytes;
+use fabric_proto::common::{BlockData, BlockHeader, BlockMetadata};
 use proptest::prelude::*;
 use tempfile::TempDir;
 

@@ -8,7 +8,8 @@ use fabric_proto::common::Block;
 use prost::encoding::encode_varint;
 use replica_host::disk::{presence, private};
 
-use super::{BlockFile, FabricLedgerError, block_file};
+use super::block_file::{BlockFile, block_file};
+use super::error::FabricLedgerError;
 
 /// Writes one channel's chain as Fabric block files. Each file is durable before the next begins. An existing file
 /// stays until its replacement is durable, because it may hold the only copy of a block.

@@ -8,10 +8,11 @@
 mod spool;
 
 use bytes::Bytes;
+use fabric_proto::block::Tip;
 
 pub(super) use self::spool::Spool;
 use super::block::StoredBlock;
-use super::{LedgerError, Tip};
+use super::error::LedgerError;
 
 /// The blocks beyond a ledger's height that the node knows of. Those up to `tip` must be fetched from other nodes, and
 /// the later ones, up to `newest`, are queued in the file `backlog`.

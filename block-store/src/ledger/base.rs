@@ -17,15 +17,17 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use fabric_proto::block::Tip;
 use fabric_proto::common::BlockMetadata;
 use prost::Message as _;
 use replica_host::disk::{Disk, DiskError, DiskFile};
 
 use super::block::{MalformedBlock, StoredBlock, decode_header};
+use super::error::LedgerError;
 use super::files::explain;
 use super::index::Entry;
 use super::segment::{self, BASE_NAME, BASE_SEGMENT, HEAD_BYTES, Head, HeadError, Kind, PRUNED_VERSION, Position};
-use super::{LedgerError, Tip, summary};
+use super::summary;
 
 /// The parsed file `pruned`, which holds the old blocks that a pruned ledger keeps.
 #[derive(Debug)]

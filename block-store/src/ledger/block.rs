@@ -5,6 +5,10 @@
 //! bytes before it stay as they are (the header hash does not cover metadata,
 //! fabric-channel/CONTRACT.md#block-metadata).
 
+pub(super) mod packed;
+pub(super) mod response;
+pub(super) mod weight;
+
 use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 
@@ -14,8 +18,8 @@ use fabric_proto::common::{BlockData, BlockHeader, BlockMetadata, Metadata};
 use prost::Message;
 use prost::encoding::{decode_varint, encode_varint, encoded_len_varint};
 
-use super::response::block_message;
-use super::weight::Weight;
+use self::response::block_message;
+use self::weight::Weight;
 
 /// A block of a ledger. Its parts are copied into one buffer only when a caller first needs that, and all Deliver
 /// streams share the copy.

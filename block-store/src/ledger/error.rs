@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use replica_host::disk::DiskError;
 
-use super::MalformedBlock;
+use super::block::MalformedBlock;
 
 #[derive(Debug, thiserror::Error)]
 pub enum LedgerError {

@@ -13,11 +13,11 @@ use bytes::Bytes;
 use replica_host::dictionary::UnpackError;
 use replica_host::disk::{Disk, DiskError, DiskFile, unknown_format};
 
+use super::block::packed;
 use super::budget::{Budget, Share};
-use super::error::EIO;
+use super::error::{EIO, LedgerError};
 use super::segment::{self, BASE_NAME, BASE_SEGMENT, BadRecord, Head, Kind, PACKED_BLOCK, Position, Record};
 use super::summary::{self, Summary};
-use super::{LedgerError, packed};
 use crate::limits::{LEDGER_OPEN_FILES_MAX, LEDGERS_OPEN_FILES_MAX};
 
 #[derive(Debug)]

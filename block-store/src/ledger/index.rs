@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use super::Tip;
+use fabric_proto::block::Tip;
+
 use super::segment::{BASE_SEGMENT, Kind, Position};
 
 /// Where a block and its certificate are stored in the ledger's files.
@@ -120,6 +121,11 @@ impl Index {
             return self.kept.get(&number).copied();
         }
         Some(Entry { block: self.blocks.get(number)?, certificate: self.certificates.get(number) })
+    }
+
+    /// The positions of the records of block `number`: the block's, and then its certificate's if it has one.
+    pub fn places(&self, number: u64) -> Vec<Position> {
+        self.find(number).iter().flat_map(|entry| std::iter::once(entry.block).chain(entry.certificate)).collect()
     }
 
     /// The kind, block number and position of every record that the index places in this segment, each block before its

@@ -5,11 +5,14 @@ use std::sync::MutexGuard;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
+use fabric_proto::block::Tip;
 use fabric_proto::common::BlockHeader;
 
 use super::backlog::Backlog;
 use super::block::{self, StoredBlock};
-use super::{Ledger, LedgerError, State, Tip, files};
+use super::error::LedgerError;
+use super::files;
+use super::state::{Ledger, State};
 use crate::limits::{LEDGER_BACKLOG_BLOCKS_MAX, LEDGER_BACKLOG_BYTES_MAX};
 
 /// A gap at the end of a ledger: blocks that the node's replicated state has passed, and that must be fetched.

@@ -8,9 +8,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::block::StoredBlock;
-use super::packed::PIECE_BYTES;
-use super::response::message_head;
-use super::{Ledger, LedgerError, files};
+use super::block::packed::PIECE_BYTES;
+use super::block::response::message_head;
+use super::error::LedgerError;
+use super::files;
+use super::state::Ledger;
 
 /// The part of one block's Deliver response that has not been sent yet. It is read piece by piece.
 #[derive(Debug)]

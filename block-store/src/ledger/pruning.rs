@@ -8,13 +8,17 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};
 
 use bytes::Bytes;
+use fabric_proto::block::Tip;
 use fabric_proto::common::{Block, BlockMetadata};
 use fabric_proto::metadata::last_config_index;
 use prost::Message as _;
 
 use super::base::{self, Base};
+use super::block::StoredBlock;
+use super::error::LedgerError;
 use super::segment::BASE_SEGMENT;
-use super::{Ledger, LedgerError, StoredBlock, Tip, check_size};
+use super::state::Ledger;
+use super::writing::check_size;
 
 /// Why a ledger could not be pruned.
 #[derive(Debug, thiserror::Error)]

@@ -6,8 +6,10 @@ use bytes::Bytes;
 use replica_host::stages::Stage;
 
 use super::block::StoredBlock;
+use super::error::LedgerError;
+use super::files;
 use super::index::Entry;
-use super::{Ledger, LedgerError, State, files};
+use super::state::{Ledger, State};
 
 impl Ledger {
     /// Block `number` if it is in memory.

@@ -11,24 +11,29 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use fabric_proto::block::Tip;
 use replica_host::disk::{Disk, DiskError, DiskFile, write_again};
 use tracing::{debug, warn};
 
 use super::base::{self, Base};
 use super::block::decode_header;
+use super::error::LedgerError;
 use super::files::{Files, Tail, explain};
 use super::index::Index;
-use super::repair::front;
 use super::segment::{self, BadRecord, HEAD_BYTES, Head, HeadError, Kind, PRUNED_VERSION, Position, Record};
 use super::summary::{self, Summary};
-use super::{LedgerError, Tip};
 
-/// What opening a ledger finds: its files, its index, and the node's signed statement about the last pruning, if any.
-pub(super) type Recovered = (Files, Index, Option<Bytes>);
+/// What opening a ledger has found on its disk.
+pub(super) struct Recovered {
+    pub files: Files,
+    pub index: Index,
+    /// The node's signed statement about the last pruning, if the ledger is pruned.
+    pub statement: Option<Bytes>,
+}
 
 /// Reads the ledger on this disk, which may be empty; errors name `dir` as its location.
 pub(super) fn recover(disk: Arc<dyn Disk>, dir: &Path, segment_bytes: u64) -> Result<Recovered, LedgerError> {
-    front::finish(&*disk)?;
+    finish_truncation(&*disk)?;
     let mut index = Index::default();
     let (first, base, statement) = match Base::load(&*disk, dir)? {
         None => (0, None, None),
@@ -49,7 +54,8 @@ pub(super) fn recover(disk: Arc<dyn Disk>, dir: &Path, segment_bytes: u64) -> Re
             (lengths.collect::<Result<_, _>>()?, recover_last(&*disk, dir, last, &mut index)?)
         }
     };
-    Ok((Files::new(disk, dir.to_owned(), segment_bytes, tail)?.after(base, lengths), index, statement))
+    let files = Files::new(disk, dir.to_owned(), segment_bytes, tail)?.after(base, lengths);
+    Ok(Recovered { files, index, statement })
 }
 
 /// Adds a full segment to the index, from its summary (index file) if possible, and returns its length. A segment
@@ -216,3 +222,21 @@ pub(super) fn begin(disk: &dyn Disk, dir: &Path, number: u32) -> Result<Tail, Le
     let file = segment::create_segment(disk, &head)?;
     Ok(Tail { head, file, len: HEAD_BYTES as u64, summary: Summary::default() })
 }
+
+/// Completes an interrupted truncation of a damaged segment. A `.front` file, the copy of its intact beginning,
+/// replaces the segment if that is gone, and is removed otherwise.
+fn finish_truncation(disk: &dyn Disk) -> Result<(), DiskError> {
+    let names = disk.list()?;
+    for (front, name) in names.iter().filter_map(|name| Some((name, name.strip_suffix(FRONT)?))) {
+        if names.iter().any(|other| other == name) {
+            disk.remove(front)?;
+        } else {
+            disk.rename(front, name)?;
+        }
+        disk.sync_names()?;
+    }
+    Ok(())
+}
+
+/// The suffix of the file into which the intact beginning of a damaged segment is copied.
+pub(super) const FRONT: &str = ".front";

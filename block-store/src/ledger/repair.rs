@@ -6,7 +6,6 @@
 //! damaged.
 
 mod bit;
-pub(super) mod flaws;
 pub(super) mod front;
 mod opening;
 mod rewrite;
@@ -16,14 +15,17 @@ mod set_aside;
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use replica_host::disk::{Disk, DiskFile, MemDisk};
 
-pub use self::flaws::DamageReport;
-use self::flaws::Flaws;
-use super::segment::{BASE_SEGMENT, Position};
-use super::{Ledger, LedgerError, LedgerOptions, PruneError, State, open_dir, recovery, summary};
+use super::block::StoredBlock;
+use super::error::LedgerError;
+use super::flaws::{self, DamageReport, Flaws};
+use super::pruning::PruneError;
+use super::segment::{self, BASE_SEGMENT, Position};
+use super::state::{Ledger, LedgerOptions, State, open_dir};
+use super::{files, recovery, summary};
 use crate::limits::LEDGER_SEGMENT_BYTES;
 
 impl Ledger {
@@ -52,7 +54,7 @@ impl Ledger {
     /// Opens the ledger after reading every byte of it. Deletes the segments' index files to force that, so `disk`
     /// should be an overlay that keeps changes in memory.
     pub fn open_thoroughly(disk: Arc<dyn Disk>, dir: &Path) -> Result<Self, LedgerError> {
-        for number in disk.list()?.iter().filter_map(|name| super::segment::segment_number(name)) {
+        for number in disk.list()?.iter().filter_map(|name| segment::segment_number(name)) {
             summary::forget(&*disk, number)?;
         }
         Self::open_mending_on(disk, dir, LedgerOptions::default())
@@ -159,7 +161,7 @@ impl Ledger {
     }
 
     /// Reads block `number`. `None` if it is not stored or is damaged.
-    pub fn read_if_intact(&self, number: u64) -> Result<Option<Arc<super::StoredBlock>>, LedgerError> {
+    pub fn read_if_intact(&self, number: u64) -> Result<Option<Arc<StoredBlock>>, LedgerError> {
         match self.read(number) {
             Err(error) if error.is_damage() => Ok(None),
             read => read,
@@ -174,7 +176,7 @@ impl Ledger {
         if !self.is_mending || self.flaws().lost.contains(&number) {
             return;
         }
-        for place in places(state, number) {
+        for place in state.index.places(number) {
             let Ok((file, path)) = state.files.file(place.segment) else { continue };
             let mut record = vec![0; place.len as usize];
             let flip = file.read_at(place.offset.into(), &mut record).ok().and_then(|()| bit::correct(&mut record));
@@ -207,8 +209,8 @@ impl Ledger {
         if self.flaws().lost.contains(&number) {
             return;
         }
-        for place in places(state, number) {
-            let read = |(file, path): (Arc<dyn DiskFile>, PathBuf)| super::files::read_at(&*file, &path, place);
+        for place in state.index.places(number) {
+            let read = |(file, path): (Arc<dyn DiskFile>, PathBuf)| files::read_at(&*file, &path, place);
             if state.files.file(place.segment).and_then(read).is_err_and(|error| error.is_damage()) {
                 let mut flaws = self.flaws();
                 flaws.lost.insert(number);
@@ -217,14 +219,6 @@ impl Ledger {
             }
         }
     }
-
-    pub(super) fn flaws(&self) -> MutexGuard<'_, Flaws> {
-        self.flaws.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-fn places(state: &State, number: u64) -> Vec<Position> {
-    state.index.find(number).iter().flat_map(|entry| std::iter::once(entry.block).chain(entry.certificate)).collect()
 }
 
 /// How many blocks `locate` goes back to find the offset of damage, while it holds the ledger's lock. Deeper in a run

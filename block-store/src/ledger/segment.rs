@@ -18,7 +18,7 @@ use aws_lc_rs::rand;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use replica_host::disk::{Disk, DiskError, DiskFile};
 
-use super::packed;
+use super::block::packed;
 use crate::limits::LEDGER_RECORD_BYTES_MAX;
 
 /// The file header of a segment, one of the files in which a ledger stores its blocks.

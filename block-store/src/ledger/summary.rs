@@ -6,14 +6,14 @@
 //!
 //! ```text
 //! magic, u32 version, salt, u64 bytes of the segment
-//! u8 whether there are blocks {[32] header hash before the first, [32] header hash of the last; zeros if there is none}
+//! u8 whether there are blocks {[32] header hash before the first, [32] header hash of the last; zeros if none}
 //! u32 count {u8 kind, u64 number, u32 offset, u32 len}, u32 crc32c of everything before
 //! ```
 
 use bytes::{Buf, BufMut};
+use fabric_proto::block::Tip;
 use replica_host::disk::{Disk, DiskError};
 
-use super::Tip;
 use super::block::decode_header;
 use super::index::Index;
 use super::segment::{Head, Kind, Position, Record, SALT_BYTES};

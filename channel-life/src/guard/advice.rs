@@ -10,7 +10,7 @@ use blockcutter::update_rule::consenters::ValidatedConsenters;
 use fabric_channel::{ChannelConfig, bft_quorum, name_consenters};
 use mod_smart::FaultModel;
 
-use super::Known;
+use super::known::Known;
 
 /// So few signatures satisfy BlockValidation that faulty orderers could give peers false blocks.
 #[derive(Debug, PartialEq, Eq)]

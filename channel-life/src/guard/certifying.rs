@@ -7,7 +7,8 @@ use fabric_proto::msp::SerializedIdentity;
 use mod_smart::Voters;
 use prost::Message as _;
 
-use super::{Known, Refusal};
+use super::known::Known;
+use super::refusal::Refusal;
 
 /// Refuses an update for the time being if it changes whose signatures count, and blocks would afterwards need a
 /// consenter whose signing identity is not known yet. A new consenter cannot report its identity, so it is checked when

@@ -8,8 +8,8 @@ use blockcutter::update_rule::changing::{
 use blockcutter::update_rule::consenters::ValidatedConsenters;
 use fabric_channel::{ChannelConfig, Msp, MspVersion, Policy};
 
-use super::Refusal;
 use super::certifying::undecided;
+use super::refusal::Refusal;
 
 /// Refuses an MSP definition that locks out a whole organisation by mistake, because that organisation's administrators
 /// could not undo the update.
@@ -25,8 +25,8 @@ pub(super) fn locked_out(config: &ChannelConfig) -> impl Iterator<Item = String>
     // Require an administrator only from MSP version 1.4.3 on. Older versions have no admin OU, so such an MSP lists no
     // administrator on purpose, and Fabric accepts it.
     let needs_some = config.msps().iter().filter(|msp| msp.version() >= MspVersion::V1_4_3);
-    let leaderless = needs_some.filter(|msp| !msp.can_have_admin()).map(no_administrator);
-    unusable_lists(config).chain(wrong_hash_families(None, config)).chain(leaderless)
+    let without_admin = needs_some.filter(|msp| !msp.can_have_admin()).map(no_administrator);
+    unusable_lists(config).chain(wrong_hash_families(None, config)).chain(without_admin)
 }
 
 /// Why the update could not be undone, if it takes all administrators from an MSP. This is allowed if other

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use blockcutter::update_rule::peers::{CUT_OFF, Endpoint, endpoints, has_tls_issuer, unknown, untrusted, unusable};
 use fabric_channel::{ChannelConfig, Consenter, Msp};
 
-use super::Refusal;
+use super::refusal::Refusal;
 
 /// Refuses an update that removes the last orderer endpoint that peers can dial and trust, or the last such endpoint at
 /// a consenter's address. The replicated `update_rule` does not check this: what the peers' libraries accept may

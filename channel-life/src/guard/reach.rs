@@ -9,8 +9,8 @@ use blockcutter::update_rule::consenters::name;
 use fabric_channel::{ChannelConfig, Consenter};
 use mod_smart::{ReplicaId, View, Voters};
 
-use super::Refusal;
-use crate::trial::can_begin;
+use super::refusal::Refusal;
+use crate::founding::can_begin;
 
 /// What a frontend has found out about a consenter of the next configuration.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -68,9 +68,9 @@ pub fn needs_probes(current: &ChannelConfig, next: &ChannelConfig) -> bool {
 ///
 /// # Errors
 /// The consenters that are missing, and the remedy.
-pub fn check_move(view: &View, founders: Voters, sightings: &[(&Consenter, ConsenterProbe)]) -> Result<(), Refusal> {
-    check_or_undecided(sightings, |sightings| {
-        check(sightings, ConsenterProbe::absence_from_move, |there| can_begin(view, founders, there))
+pub fn check_move(view: &View, founders: Voters, probes: &[(&Consenter, ConsenterProbe)]) -> Result<(), Refusal> {
+    check_or_undecided(probes, |probes| {
+        check(probes, ConsenterProbe::absence_from_move, |there| can_begin(view, founders, there))
     })
 }
 
@@ -80,44 +80,44 @@ pub fn check_move(view: &View, founders: Voters, sightings: &[(&Consenter, Conse
 ///
 /// # Errors
 /// The consenters that would be cut off, and the remedy.
-pub fn check_relink(view: &View, sightings: &[(&Consenter, ConsenterProbe)]) -> Result<(), Refusal> {
+pub fn check_relink(view: &View, probes: &[(&Consenter, ConsenterProbe)]) -> Result<(), Refusal> {
     let absence = |it: ConsenterProbe| it.absence().filter(|_| !it.is_unchanged || it.session != Session::None);
-    check_or_undecided(sightings, |sightings| {
-        let misnamed = sightings.iter().filter(|(_, it)| absence(*it).is_some()).count();
-        check(sightings, absence, |there| misnamed <= 1 || view.is_quorum(there))
+    check_or_undecided(probes, |probes| {
+        let misnamed = probes.iter().filter(|(_, it)| absence(*it).is_some()).count();
+        check(probes, absence, |there| misnamed <= 1 || view.is_quorum(there))
     })
 }
 
 fn check_or_undecided<'c>(
-    sightings: &[(&'c Consenter, ConsenterProbe)],
+    probes: &[(&'c Consenter, ConsenterProbe)],
     check: impl Fn(&[(&'c Consenter, ConsenterProbe)]) -> Result<(), String>,
 ) -> Result<(), Refusal> {
-    check(sightings).map_err(|why| Refusal::new(why, check(&at_best(sightings)).is_ok()))
+    check(probes).map_err(|why| Refusal::new(why, check(&at_best(probes)).is_ok()))
 }
 
-fn at_best<'c>(sightings: &[(&'c Consenter, ConsenterProbe)]) -> Vec<(&'c Consenter, ConsenterProbe)> {
-    sightings.iter().map(|(consenter, seen)| (*consenter, seen.at_best())).collect()
+fn at_best<'c>(probes: &[(&'c Consenter, ConsenterProbe)]) -> Vec<(&'c Consenter, ConsenterProbe)> {
+    probes.iter().map(|(consenter, seen)| (*consenter, seen.at_best())).collect()
 }
 
 fn check(
-    sightings: &[(&Consenter, ConsenterProbe)],
+    probes: &[(&Consenter, ConsenterProbe)],
     absence: impl Fn(ConsenterProbe) -> Option<&'static str>,
     suffice: impl FnOnce(Voters) -> bool,
 ) -> Result<(), String> {
-    let there = (0..).zip(sightings).filter(|(_, (_, it))| absence(*it).is_none());
+    let there = (0..).zip(probes).filter(|(_, (_, it))| absence(*it).is_none());
     if suffice(there.map(|(at, _)| ReplicaId(at)).collect()) {
         return Ok(());
     }
     let missing: Vec<String> =
-        sightings.iter().filter_map(|(consenter, it)| Some(name(consenter) + absence(*it)?)).collect();
-    let (count, found) = (sightings.len(), sightings.len() - missing.len());
+        probes.iter().filter_map(|(consenter, it)| Some(name(consenter) + absence(*it)?)).collect();
+    let (count, found) = (probes.len(), probes.len() - missing.len());
     let mut why = format!(
         "it would leave the channel without a live quorum: of its {count} consenters {found} are in reach, which is too \
          few; not in reach: {}. Send the update again once they answer at these addresses. Start the nodes that do not \
          run, and join new ones with the present config block first",
         missing.join(", ")
     );
-    if sightings.iter().any(|(_, it)| absence(*it).is_some() && it.suggests_wrong_key()) {
+    if probes.iter().any(|(_, it)| absence(*it).is_some() && it.suggests_wrong_key()) {
         why += ". Where a node has another key, check the certificates and the address that the update names. Change keys \
                 or addresses of one consenter at a time, and restart its node with what the channel then names before you \
                 change the next. ";
@@ -202,16 +202,16 @@ mod tests {
 
     type Check = fn(&View, &[(&Consenter, ConsenterProbe)]) -> Result<(), Refusal>;
 
-    fn judged(check: Check, sightings: &[ConsenterProbe]) -> Result<(), Refusal> {
+    fn judged(check: Check, probes: &[ConsenterProbe]) -> Result<(), Refusal> {
         let genesis = include_bytes!("../../../fabric-channel/tests/data/bft/genesis.block");
         let config = ChannelConfig::from_block(&Block::decode(&genesis[..]).unwrap()).unwrap();
-        let sightings: Vec<_> = config.consenters().iter().zip(sightings.iter().copied()).collect();
-        check(&View::flat(GroupId([1; 32]), sightings.len()).unwrap(), &sightings)
+        let probes: Vec<_> = config.consenters().iter().zip(probes.iter().copied()).collect();
+        check(&View::flat(GroupId([1; 32]), probes.len()).unwrap(), &probes)
     }
 
     #[test]
     fn a_new_group_counts_only_nodes_that_could_begin_it() {
-        let check_move: Check = |view, sightings| check_move(view, Voters::NONE, sightings);
+        let check_move: Check = |view, probes| check_move(view, Voters::NONE, probes);
         for absent in
             [DOWN, PAUSED, MOVED, FOLLOWING, MISNAMED, MISNAMED_BEFORE, CLIENT_KEY, UNPROVEN, SIGNING_KEY, SERVER_KEY]
         {
@@ -225,7 +225,7 @@ mod tests {
 
     #[test]
     fn silence_is_no_verdict_and_casts_no_doubt_on_a_key() {
-        let check_move: Check = |view, sightings| check_move(view, Voters::NONE, sightings);
+        let check_move: Check = |view, probes| check_move(view, Voters::NONE, probes);
         for (check, silent) in
             [(check_move, DOWN), (check_move, PAUSED), (check_move, FOLLOWING), (check_relink, PAUSED)]
         {
@@ -237,7 +237,7 @@ mod tests {
 
     #[test]
     fn keys_that_nodes_have_shown_are_a_verdict_whoever_else_is_silent() {
-        let check_move: Check = |view, sightings| check_move(view, Voters::NONE, sightings);
+        let check_move: Check = |view, probes| check_move(view, Voters::NONE, probes);
         for shown in [MISNAMED, CLIENT_KEY, SIGNING_KEY, SERVER_KEY] {
             for check in [check_move, check_relink] {
                 let verdict = judged(check, &[WELL, PAUSED, shown, shown]);

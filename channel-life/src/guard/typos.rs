@@ -1,4 +1,4 @@
-//! Mistakes in names and addresses that Fabric's tools let through. The channel orders with them, but not for everybody.
+//! Mistakes in names and addresses that Fabric's tools let through. The channel still orders, but not for everybody.
 
 use std::collections::BTreeMap;
 

@@ -13,9 +13,9 @@ use std::time::Duration;
 use fabric_proto::ChannelId;
 use mod_smart::GroupId;
 
-use super::Scope;
-use super::groups::Groups;
+use super::group_timers::GroupTimers;
 use super::input::{Event, Failure, NameState};
+use super::scope::Scope;
 use super::step::{Arrival, ChannelStep as Do, GroupStep, Occasion, Opening, Refusal, Step, Stint, Why};
 use super::survey::{Role, Survey};
 use crate::name_reuse::{self, NameEvidence, Next};
@@ -70,12 +70,12 @@ pub(super) enum Phase {
 }
 
 /// A channel and the node's shared state, borrowed while one input is handled.
-pub(super) struct Turn<'a> {
+pub(super) struct Transition<'a> {
     pub(super) id: &'a ChannelId,
     pub(super) channel: &'a mut Channel,
     pub(super) scope: Scope,
-    pub(super) groups: &'a mut Groups,
-    pub(super) stints: &'a mut u64,
+    pub(super) groups: &'a mut GroupTimers,
+    pub(super) roles_entered: &'a mut u64,
     pub(super) steps: &'a mut Vec<Step>,
 }
 
@@ -109,7 +109,7 @@ impl Channel {
     }
 }
 
-impl Turn<'_> {
+impl Transition<'_> {
     pub(super) fn take(&mut self, steps: impl IntoIterator<Item = Do>) {
         self.steps.extend(steps.into_iter().map(|step| Step::Channel(self.id.clone(), step)));
     }
@@ -117,8 +117,9 @@ impl Turn<'_> {
     /// Enters a phase and returns a new id for it. Events carry that id, so late events of the previous phase are
     /// ignored.
     fn enter(&mut self, phase: Phase) -> Stint {
-        *self.stints += 1;
-        (self.channel.phase, self.channel.stint, self.channel.retry) = (phase, Stint(*self.stints), Retry::Never);
+        *self.roles_entered += 1;
+        (self.channel.phase, self.channel.stint, self.channel.retry) =
+            (phase, Stint(*self.roles_entered), Retry::Never);
         self.channel.stint
     }
 

@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use fabric_proto::ChannelId;
 use mod_smart::{GroupId, View};
 
-use super::channel::Phase;
-use super::{Channel, Life};
+use super::channel::{Channel, Phase};
+use super::machine::Life;
 
 /// A snapshot of which channels have left which groups. The tasks that serve frontends read it, because they cannot
 /// wait for the lock of the [`Life`].

@@ -10,28 +10,14 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use mod_smart::{GroupId, InstanceId};
+use mod_smart::GroupId;
 
+use super::channel::Phase;
+use super::group_timers::PAUSE_MAX;
 use super::input::GroupState;
+use super::machine::Life;
 use super::step::{GroupStep, Step};
-use super::{Life, Phase, Survey};
-
-/// What a node remembers of its groups from one tick to the next.
-#[derive(Debug, Default)]
-pub(super) struct Groups {
-    /// For each group without channels: its last delivered instance, its count of connections, and since when both are
-    /// unchanged.
-    quiet: BTreeMap<GroupId, ((InstanceId, u64), Duration)>,
-    /// The groups that this node's channels have left, and that neither run here nor have this node's vote. For each:
-    /// when to ask its members next whether this node can rejoin, and the pause after that.
-    missed: BTreeMap<GroupId, (Duration, Duration)>,
-}
-
-impl Groups {
-    pub(super) fn miss(&mut self, group: GroupId) {
-        self.missed.entry(group).or_insert((Duration::ZERO, PAUSE_MIN));
-    }
-}
+use super::survey::Survey;
 
 impl Life {
     pub(super) fn tick_groups(&mut self, now: Duration, running: &[GroupState], steps: &mut Vec<Step>) {
@@ -103,6 +89,3 @@ impl Life {
         })
     }
 }
-
-const PAUSE_MIN: Duration = Duration::from_secs(2);
-const PAUSE_MAX: Duration = Duration::from_secs(600);

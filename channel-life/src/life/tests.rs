@@ -3,7 +3,9 @@
 
 use std::assert_matches;
 use std::sync::Arc;
+use std::time::Duration;
 
+use fabric_proto::ChannelId;
 use fabric_proto::block::Tip;
 use mod_smart::{GroupId, InstanceId};
 

@@ -1,7 +1,7 @@
 //! Records the groups that the channels of one name have left at this node. The record outlives a channel's removal.
 //!
-//! A channel that is joined again from its first block must not return to such a group, which may have lost its journals
-//! and would order other blocks in place of those that exist.
+//! A channel that is joined again from its first block must not return to such a group, which may have lost its
+//! journals and would order other blocks in place of those that exist.
 
 use std::collections::BTreeSet;
 use std::fmt;

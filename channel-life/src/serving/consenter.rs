@@ -5,9 +5,8 @@ use std::time::Duration;
 use fabric_proto::ChannelId;
 use mod_smart::{InstanceId, ReplicaId, Voters};
 
-use super::OVERDUE;
 use super::evidence::{Consenter, Group, Heights, Presence};
-use super::lag::Lag;
+use super::lag::{Lag, OVERDUE};
 use super::reason::Reason;
 use super::signatures::{SignatureCheckCache, Signatures};
 use super::verdict::Obstacle;

@@ -240,16 +240,16 @@ pub enum Sources {
 
 impl Sources {
     /// Combines the newest block numbers that the orderer endpoints have reported. Picks the highest that a correct
-    /// orderer must have, or else the lowest. `witnesses` maps addresses to consenters; without it, any endpoint is
+    /// orderer must have, or else the lowest. `addresses` maps endpoints to consenters; without it, any endpoint is
     /// believed.
     #[must_use]
-    pub fn of(mut newest: Vec<(&str, u64)>, witnesses: Option<&ConsenterAddresses>) -> Self {
+    pub fn of(mut newest: Vec<(&str, u64)>, addresses: Option<&ConsenterAddresses>) -> Self {
         newest.sort_unstable_by_key(|(_, number)| Reverse(*number));
         let (mut having, mut shown) = (Vec::new(), Self::Silent);
         for (address, number) in newest {
             having.push(address);
             shown = Self::Have(number);
-            if witnesses.is_none_or(|witnesses| witnesses.seem_to_include_correct(&having)) {
+            if addresses.is_none_or(|addresses| addresses.seem_to_include_correct(&having)) {
                 break;
             }
         }

@@ -1,12 +1,14 @@
 //! Tells whether one counter keeps up with another.
 //!
-//! Each value of the leading counter is a goal with a deadline of its own. So progress that is too slow counts as a lag,
-//! and a load that never lets the counters meet does not.
+//! Each value of the leading counter is a goal with a deadline of its own. So progress that is too slow counts as a
+//! lag, and a load that never lets the counters meet does not.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use super::OVERDUE;
+/// How long a request, block or certificate may wait before the node stops serving the channel. Several leader changes
+/// fit into this time. Together with the interval between two checks it stays below the 15 s that the manual promises.
+pub const OVERDUE: Duration = Duration::from_secs(14);
 
 /// Tracks whether a counter, such as the stored height, keeps up with a leading one. By default it counts as behind
 /// until it has promptly reached a value of the leading counter.

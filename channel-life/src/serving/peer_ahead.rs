@@ -74,7 +74,7 @@ impl PeerAhead {
 
 /// The node's part in the channel, which bounds how far it can lag behind a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Part {
+pub(super) enum ServingRole {
     /// The node does not serve the channel, so it may be any distance behind a peer.
     NotServing,
     /// The node is one of several consenters, so a peer may get a block from another a little earlier.
@@ -122,11 +122,11 @@ impl PeerWatch {
     pub(super) fn look(
         &mut self,
         now: Duration,
-        part: Part,
+        part: ServingRole,
         height: u64,
         requests: Vec<PeerRequest>,
     ) -> Option<&PeerAhead> {
-        self.serving_since = self.serving_since.or(Some(now)).filter(|_| part != Part::NotServing);
+        self.serving_since = self.serving_since.or(Some(now)).filter(|_| part != ServingRole::NotServing);
         self.claims.retain(|claim| claim.is_current(now, height));
         for request in requests {
             self.on_request(now, height, request);
@@ -171,10 +171,10 @@ impl PeerWatch {
         }
     }
 
-    fn watch(&mut self, now: Duration, part: Part, height: u64) {
+    fn watch(&mut self, now: Duration, part: ServingRole, height: u64) {
         let Some(serving_since) = self.serving_since else { return };
         for claim in self.claims.iter_mut().filter(|it| it.stage == Stage::Watched) {
-            let due = if part == Part::OnlyConsenter {
+            let due = if part == ServingRole::OnlyConsenter {
                 serving_since + LONE_CONSENTER_GRACE
             } else {
                 serving_since.max(claim.since) + CLAIM_GRACE
@@ -263,7 +263,7 @@ pub(super) const CLAIMS_PER_ORGANISATION_MAX: usize = 4;
 
 #[cfg(test)]
 mod tests {
-    use super::Part::{NotServing, OneOfSeveral, OnlyConsenter};
+    use super::ServingRole::{NotServing, OneOfSeveral, OnlyConsenter};
     use super::*;
 
     const MEMORY_S: u64 = REQUEST_EXPIRY.as_secs();
@@ -276,8 +276,8 @@ mod tests {
 
     /// Runs checks, each given as: the second, the node's part, its height, and the block that a peer has asked for.
     /// Returns the second of each finding, with the block and the height that it names.
-    fn findings(watch: &mut PeerWatch, looks: &[(u64, Part, u64, Option<u64>)]) -> Vec<(u64, u64, u64)> {
-        let look = |&(second, part, height, block): &(u64, Part, u64, Option<u64>)| {
+    fn findings(watch: &mut PeerWatch, looks: &[(u64, ServingRole, u64, Option<u64>)]) -> Vec<(u64, u64, u64)> {
+        let look = |&(second, part, height, block): &(u64, ServingRole, u64, Option<u64>)| {
             let requests = Vec::from_iter(block.map(|block| request("a", block)));
             let found = watch.look(Duration::from_secs(second), part, height, requests)?;
             Some((second, found.first.request.block, found.first.height))
@@ -291,7 +291,7 @@ mod tests {
     }
 
     /// Runs one check, and returns whether the warning after it is grave, if there is one.
-    fn gravity(watch: &mut PeerWatch, (second, height): (u64, u64), requests: &[PeerRequest]) -> Option<bool> {
+    fn gravity(watch: &mut PeerWatch, second: u64, height: u64, requests: &[PeerRequest]) -> Option<bool> {
         watch.look(Duration::from_secs(second), OnlyConsenter, height, requests.to_vec());
         watch.found().map(PeerAhead::is_grave)
     }
@@ -315,16 +315,16 @@ mod tests {
     fn the_word_of_one_organisation_is_not_grave_and_ends_when_it_is_not_repeated() {
         for block in [4, u64::MAX] {
             let (mut watch, asked) = (settled(), [request("a", block)]);
-            assert_eq!(gravity(&mut watch, (10, 3), &asked), Some(false));
-            assert_eq!(gravity(&mut watch, (3610, 9), &asked), Some(false));
-            assert_eq!(gravity(&mut watch, (3609 + MEMORY_S, 9), &[]), Some(false));
-            assert_eq!(gravity(&mut watch, (3610 + MEMORY_S, 9), &[]), None);
+            assert_eq!(gravity(&mut watch, 10, 3, &asked), Some(false));
+            assert_eq!(gravity(&mut watch, 3610, 9, &asked), Some(false));
+            assert_eq!(gravity(&mut watch, 3609 + MEMORY_S, 9, &[]), Some(false));
+            assert_eq!(gravity(&mut watch, 3610 + MEMORY_S, 9, &[]), None);
         }
     }
 
     #[test]
     fn any_peer_is_believed_while_the_chain_has_only_its_genesis_block() {
-        assert_eq!(gravity(&mut settled(), (10, 1), &[request("a", 7)]), Some(true));
+        assert_eq!(gravity(&mut settled(), 10, 1, &[request("a", 7)]), Some(true));
     }
 
     #[test]
@@ -333,9 +333,9 @@ mod tests {
         for requests in [of_only, vec![request("a", 7), request("b", 8)]] {
             for (height, left) in [(6, None), (7, Some(true))] {
                 let mut watch = settled();
-                assert_eq!(gravity(&mut watch, (10, 3), &requests), Some(true));
-                assert_eq!(gravity(&mut watch, (11, height), &[]), Some(true));
-                assert_eq!(gravity(&mut watch, (9 * MEMORY_S, height), &[]), left);
+                assert_eq!(gravity(&mut watch, 10, 3, &requests), Some(true));
+                assert_eq!(gravity(&mut watch, 11, height, &[]), Some(true));
+                assert_eq!(gravity(&mut watch, 9 * MEMORY_S, height, &[]), left);
             }
         }
     }
@@ -343,21 +343,21 @@ mod tests {
     #[test]
     fn only_the_peer_that_made_a_claim_takes_it_back() {
         let mut watch = settled();
-        assert_eq!(gravity(&mut watch, (10, 3), &[request("a", 7), request("b", 7)]), Some(true));
+        assert_eq!(gravity(&mut watch, 10, 3, &[request("a", 7), request("b", 7)]), Some(true));
         let neighbour = PeerRequest { peer: "peer1.a".to_owned(), ..request("a", 1) };
         let namesake = PeerRequest { organisation: "c".to_owned(), ..request("a", 1) };
-        assert_eq!(gravity(&mut watch, (11, 3), &[neighbour, namesake]), Some(true));
-        assert_eq!(gravity(&mut watch, (12, 3), &[request("a", 1)]), Some(false));
-        assert_eq!(gravity(&mut watch, (13, 3), &[request("b", 3)]), None);
+        assert_eq!(gravity(&mut watch, 11, 3, &[neighbour, namesake]), Some(true));
+        assert_eq!(gravity(&mut watch, 12, 3, &[request("a", 1)]), Some(false));
+        assert_eq!(gravity(&mut watch, 13, 3, &[request("b", 3)]), None);
     }
 
     #[test]
     fn an_organisation_that_floods_takes_few_places_and_hides_no_other() {
         let mut watch = settled();
         let flood: Vec<_> = (100..200).map(|block| request("a", block)).collect();
-        assert_eq!(gravity(&mut watch, (10, 3), &flood), Some(false));
+        assert_eq!(gravity(&mut watch, 10, 3, &flood), Some(false));
         assert_eq!(watch.claims.len(), CLAIMS_PER_ORGANISATION_MAX);
-        assert_eq!(gravity(&mut watch, (11, 3), &[request("b", 7)]), Some(true));
+        assert_eq!(gravity(&mut watch, 11, 3, &[request("b", 7)]), Some(true));
         assert!(watch.found().is_some_and(|it| it.to_string().contains("Also peer0.b")));
     }
 

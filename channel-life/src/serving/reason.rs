@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::OVERDUE;
+use super::lag::OVERDUE;
 
 /// Why a node does not serve a channel or, as a follower, does not keep up with it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,7 +60,7 @@ pub enum Reason {
     Pulling,
     /// No orderer tells this follower how many blocks the channel has.
     NoSource,
-    /// A frontend has sessions with too few members to acknowledge an envelope or, if it has no vote, to certify a block.
+    /// A frontend has sessions with too few members to acknowledge an envelope or, without a vote, to certify a block.
     CutOff,
     /// Too few members tell a frontend that they serve the channel.
     Unserved,

@@ -10,9 +10,8 @@ use std::time::Duration;
 
 use mod_smart::Voters;
 
-use super::OVERDUE;
 use super::evidence::{Claim, Relay};
-use super::lag::Lag;
+use super::lag::{Lag, OVERDUE};
 use super::reason::Reason;
 use super::verdict::Obstacle;
 

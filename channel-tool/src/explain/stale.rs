@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use fabric_channel::authoring::SignedUpdate;
 use fabric_channel::config_tree::{ConfigTree, Group};
 
-use crate::display::{Report, line};
+use crate::report::display::{Report, line};
 
 /// Lists every configuration element whose version is not the one that the update expects. Prints nothing if there is
 /// none.

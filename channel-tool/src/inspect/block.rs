@@ -8,8 +8,8 @@ use fabric_proto::metadata::{SignerHeader, last_config_index, parse_signatures_s
 use prost::Message as _;
 
 use super::envelope;
-use crate::display::{self, Report, line};
-use crate::time;
+use crate::report::display::{self, Report, line};
+use crate::report::time;
 
 /// Prints a block, and then the configuration in it if it is a configuration block.
 pub(super) fn describe(block: &Block, report: &mut Report) {

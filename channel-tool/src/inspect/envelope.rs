@@ -8,8 +8,8 @@ use prost::Message as _;
 
 use super::update;
 use crate::artifact::type_name;
-use crate::display::{self, Report, line};
-use crate::time;
+use crate::report::display::{self, Report, line};
+use crate::report::time;
 
 /// Prints an envelope's headers, and then its content.
 pub(super) fn describe(envelope: &Envelope, report: &mut Report) {

@@ -4,7 +4,7 @@ use fabric_channel::authoring::SignedUpdate;
 use fabric_proto::common::SignatureHeader;
 use prost::Message as _;
 
-use crate::display::{self, Report, describe_group, line};
+use crate::report::display::{self, Report, describe_group, line};
 
 /// Prints an update's read set, write set and claimed signers. Verifying the signatures needs a configuration;
 /// `explain` does that.

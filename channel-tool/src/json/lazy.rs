@@ -9,7 +9,7 @@ use std::io;
 use serde::{Serialize, Serializer};
 use serde_json::Value;
 
-use crate::display::{Report, in_json};
+use crate::report::display::{Report, in_json};
 
 pub(crate) enum Json {
     Ready(Value),

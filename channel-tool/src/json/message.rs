@@ -7,8 +7,10 @@ use fabric_proto::common::{self, Block, ChannelHeader, HeaderType, SignatureHead
 use prost::Message as _;
 use serde_json::json;
 
-use super::{Json, base64, base64_list, decoded, msp, object, optional, tree};
-use crate::time;
+use super::fields::{base64, base64_list, decoded, optional};
+use super::lazy::{Json, object};
+use super::{msp, tree};
+use crate::report::time;
 
 /// The JSON of a `Block` message.
 pub(crate) fn block(block: Block) -> Json {

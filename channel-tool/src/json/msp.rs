@@ -4,7 +4,8 @@ use bytes::Bytes;
 use fabric_proto::msp::{FabricMspConfig, FabricNodeOUs, FabricOuIdentifier, MspConfig, SerializedIdentity};
 use serde_json::json;
 
-use super::{Json, base64, base64_list, decoded, object, optional};
+use super::fields::{base64, base64_list, decoded, optional};
+use super::lazy::{Json, object};
 
 pub(super) fn msp(definition: MspConfig) -> Json {
     let config = match definition.r#type {

@@ -10,7 +10,9 @@ use fabric_proto::msp::msp_role::MspRoleType;
 use fabric_proto::msp::{MspPrincipal, MspRole, OrganizationUnit};
 use serde_json::json;
 
-use super::{Json, base64, decoded, msp, object, optional};
+use super::fields::{base64, decoded, optional};
+use super::lazy::{Json, object};
+use super::msp;
 
 pub(super) fn policy(body: PolicyBody) -> Json {
     let value = match PolicyType::try_from(body.kind) {

@@ -13,7 +13,9 @@ use fabric_proto::smartbft::Options;
 use fabric_proto::smartbft::options::Rotation;
 use serde_json::json;
 
-use super::{Json, base64, decoded, msp, object, optional, policy};
+use super::fields::{base64, decoded, optional};
+use super::lazy::{Json, object};
+use super::{msp, policy};
 
 /// The JSON of a `Config` message.
 pub(crate) fn config(tree: ConfigTree) -> Json {

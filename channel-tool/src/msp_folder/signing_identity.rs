@@ -6,12 +6,12 @@ use std::path::Path;
 use anyhow::{Context as _, anyhow};
 use bytes::Bytes;
 use fabric_channel::{Certificate, serialise};
-use replica_host::files::credentials;
-use replica_host::files::credentials::CredentialError;
+use replica_host::files::credentials::{self, CredentialError};
 
 use super::private_key::PrivateKey;
-use super::{files_of, pem_files};
-use crate::{display, files};
+use super::subfolder::{files_of, pem_files};
+use crate::files;
+use crate::report::display;
 
 /// The certificate of an MSP folder with its private key.
 pub(crate) struct SigningIdentity {

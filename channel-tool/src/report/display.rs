@@ -1,81 +1,15 @@
 //! Text for administrators that describes the parts of a configuration.
 
+mod certificates;
+pub mod output;
 mod policy;
 mod tree;
 mod value;
 
-use std::fmt;
-
-use fabric_channel::Certificate;
-use fabric_proto::msp::SerializedIdentity;
-pub use policy::policy_entry;
-use prost::Message as _;
 pub use replica_host::log::printable::{in_json, in_one_line};
-use sha2::{Digest as _, Sha256};
-pub use tree::{describe_config, describe_group};
-pub use value::{Lines, value_lines};
 
-use crate::report::time;
-
-/// The destination of a report. A report can be far longer than the file that it describes, so it is written line by
-/// line. Write errors are ignored, so a writer that can fail must remember its error.
-pub type Report<'a> = dyn fmt::Write + 'a;
-
-/// Appends a line to a report.
-#[macro_export]
-macro_rules! report_line {
-    ($report:expr, $($part:tt)*) => {
-        $crate::display::push_line($report, format_args!($($part)*))
-    };
-}
-pub use report_line as line;
-
-/// Names the identity in a marshalled `SerializedIdentity`, such as `OrdererMSP/o1.orderer.example.com`.
-pub fn identity(serialised: &[u8]) -> String {
-    match SerializedIdentity::decode(serialised) {
-        _ if serialised.is_empty() => "nobody".to_owned(),
-        Ok(identity) => match Certificate::from_pem(&identity.id_bytes) {
-            Ok(certificate) => format!("{}/{}", identity.mspid, name(&certificate)),
-            Err(_) => format!("{}/(unreadable certificate)", identity.mspid),
-        },
-        Err(_) => "an unreadable identity".to_owned(),
-    }
-}
-
-/// The common name of a certificate's subject, or the whole subject if it has none.
-pub fn name(certificate: &Certificate) -> &str {
-    let subject = certificate.subject_text();
-    let parts = subject.split(", ").filter_map(|part| part.trim().strip_prefix("CN="));
-    parts.last().unwrap_or(subject)
-}
-
-/// A short fingerprint of a certificate's public key: the first octets of its SHA-256, in hexadecimal.
-pub fn fingerprint(certificate: &Certificate) -> String {
-    let hash = Sha256::digest(certificate.spki_der());
-    hex::encode(&hash[..FINGERPRINT_OCTETS])
-}
-
-/// A certificate's expiry in words: `until 2036-11-18`, or `EXPIRED on` that date.
-pub fn expiry(certificate: &Certificate) -> String {
-    let end = certificate.not_after_unix_s();
-    let date = time::date(end);
-    if end < time::now_unix_s() { format!("EXPIRED on {date}") } else { format!("until {date}") }
-}
-
-/// A PEM certificate in words: name, key and expiry.
-fn certificate(pem: &[u8]) -> String {
-    match Certificate::from_pem(pem) {
-        Ok(certificate) => {
-            format!("{}, key {}, {}", name(&certificate), fingerprint(&certificate), expiry(&certificate))
-        }
-        Err(error) => format!("unreadable: {error}"),
-    }
-}
-
-/// Appends a line. Input files are untrusted, so names from them must not be able to end the line or send escape
-/// sequences to the terminal.
-pub fn push_line(report: &mut Report, line: fmt::Arguments<'_>) {
-    let _ = writeln!(report, "{}", in_one_line(line.to_string().into()));
-}
-
-const FINGERPRINT_OCTETS: usize = 8;
+pub use self::certificates::{expiry, fingerprint, identity, name};
+pub use self::output::{Report, line};
+pub use self::policy::policy_entry;
+pub use self::tree::{describe_config, describe_group};
+pub use self::value::{Lines, value_lines};

@@ -13,9 +13,9 @@ use fabric_channel::config_tree::ConfigTree;
 use super::address::address;
 use super::draft::write_draft;
 use crate::arguments::{ConsenterAddArgs, ConsenterCommand, ConsenterName, ConsenterRemoveArgs, ConsenterReplaceArgs};
-use crate::display::Report;
 use crate::failure::usage;
 use crate::files;
+use crate::report::display::Report;
 
 pub(super) fn run(command: ConsenterCommand, report: &mut Report) -> anyhow::Result<()> {
     match command {

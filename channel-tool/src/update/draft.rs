@@ -4,7 +4,7 @@ use fabric_channel::config_tree::ConfigTree;
 
 use crate::arguments::DraftArgs;
 use crate::artifact::read_bundle;
-use crate::display::Report;
+use crate::report::display::Report;
 use crate::report::write_update;
 
 /// Writes the update that an edit of the present configuration amounts to; nothing if it would be refused.

@@ -8,7 +8,7 @@ use fabric_channel::authoring::edit::{make_marks_portable, set_incarnation};
 
 use crate::arguments::{DraftArgs, IncarnationArgs};
 use crate::artifact::read_bundle;
-use crate::display::Report;
+use crate::report::display::Report;
 use crate::report::write_update;
 
 pub(super) fn incarnation(IncarnationArgs { to, draft }: &IncarnationArgs, report: &mut Report) -> anyhow::Result<()> {

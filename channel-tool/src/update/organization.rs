@@ -12,8 +12,8 @@ use prost::Message;
 use super::address::{address, addresses};
 use super::draft::write_draft;
 use crate::arguments::{OrgAddArgs, OrgName, OrgRemoveArgs};
-use crate::display::Report;
 use crate::failure::usage;
+use crate::report::display::Report;
 use crate::{json, msp_folder};
 
 pub(super) fn add(arguments: &OrgAddArgs, report: &mut Report) -> anyhow::Result<()> {

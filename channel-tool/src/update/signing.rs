@@ -9,9 +9,10 @@ use prost::Message as _;
 
 use crate::arguments::{SignArgs, WrapArgs};
 use crate::artifact::read_update;
-use crate::display::{self, Report, line};
+use crate::files;
 use crate::msp_folder::SigningIdentity;
-use crate::{files, time};
+use crate::report::display::{self, Report, line};
+use crate::report::time;
 
 /// Adds the administrator's signature to each update file that lacks it.
 pub(super) fn sign(arguments: &SignArgs, report: &mut Report) -> anyhow::Result<()> {

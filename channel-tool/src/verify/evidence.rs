@@ -9,11 +9,11 @@ use block_store::evidence::Evidence;
 use fabric_channel::{ChannelConfig, Consenter};
 use sha2::{Digest as _, Sha256};
 
-use super::read_block;
+use super::block_files::read_block;
 use crate::arguments::VerifyArgs;
-use crate::display::{Report, line};
 use crate::failure::usage;
 use crate::files;
+use crate::report::display::{Report, line};
 
 /// Whether this is a file of evidence of a double vote: it begins with the magic bytes, which no block does, or is
 /// named `*.evidence`. The name counts too, so that a block with such a name fails to verify instead of seeming to be

@@ -8,8 +8,8 @@ use fabric_channel::ChannelConfig;
 use fabric_proto::common::{Block, BlockHeader};
 use fabric_proto::metadata::last_config_index;
 
+use super::block_files::read_block;
 use super::chain::Chain;
-use super::read_block;
 
 /// A block that the user trusts, named by its number and header hash.
 #[derive(Debug)]

@@ -16,7 +16,7 @@ use fabric_proto::common::{Block, BlockHeader};
 use prost::Message as _;
 use replica_host::disk::{Disk, DiskError, DiskFile, write_again};
 
-use crate::ledger::LedgerError;
+use crate::ledger::error::LedgerError;
 use crate::ledger::segment::{self, BadRecord, Kind, LENGTH_AND_CHECKSUM_BYTES, RECORD_OVERHEAD_BYTES};
 
 #[derive(Debug)]

@@ -10,8 +10,11 @@ use std::sync::Arc;
 
 use replica_host::disk::{Disk, DiskError, DiskFile};
 
+use crate::ledger::error::LedgerError;
+use crate::ledger::recovery::FRONT;
 use crate::ledger::segment::{self, BASE_NAME, HEAD_BYTES};
-use crate::ledger::{Ledger, LedgerError, LedgerOptions, open_dir, summary};
+use crate::ledger::state::{Ledger, LedgerOptions, open_dir};
+use crate::ledger::summary;
 
 /// What a damaged ledger lost when it was opened.
 #[derive(Debug)]
@@ -84,21 +87,6 @@ fn set_aside_from(disk: &dyn Disk, prefix: &str, segment: u32, offset: u64) -> R
     disk.sync_names()
 }
 
-/// Completes an interrupted truncation of a damaged segment. A `.front` file, the copy of its intact beginning,
-/// replaces the segment if that is gone, and is removed otherwise.
-pub(in crate::ledger) fn finish(disk: &dyn Disk) -> Result<(), DiskError> {
-    let names = disk.list()?;
-    for (front, name) in names.iter().filter_map(|name| Some((name, name.strip_suffix(FRONT)?))) {
-        if names.iter().any(|other| other == name) {
-            disk.remove(front)?;
-        } else {
-            disk.rename(front, name)?;
-        }
-        disk.sync_names()?;
-    }
-    Ok(())
-}
-
 /// Copies the bytes before `offset` of a damaged segment to a `.front` file, and returns that file's name. The later
 /// bytes may be unreadable.
 fn copy_front(disk: &dyn Disk, name: &str, offset: u64) -> Result<String, DiskError> {
@@ -124,5 +112,4 @@ pub(super) fn unused_prefix(disk: &dyn Disk) -> Result<String, DiskError> {
     Ok(prefixes.find(|prefix| !names.iter().any(|name| name.starts_with(prefix))).unwrap_or_default())
 }
 
-const FRONT: &str = ".front";
 const COPY_BYTES: usize = 1024 * 1024;

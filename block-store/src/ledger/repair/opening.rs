@@ -10,18 +10,19 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use fabric_proto::block::Tip;
 use replica_host::disk::{Disk, DiskFile, write_again};
 
-use super::flaws::Flaws;
 use super::front;
 use super::salvage::{self, Found, Salvage};
 use crate::ledger::base::{self, Base};
+use crate::ledger::error::LedgerError;
 use crate::ledger::files::Files;
+use crate::ledger::flaws::Flaws;
 use crate::ledger::index::{Entry, Index};
 use crate::ledger::recovery::{self, Recovered};
 use crate::ledger::segment::{self, BASE_NAME, BASE_SEGMENT, HEAD_BYTES, HeadError, Kind, PRUNED_VERSION, Position};
 use crate::ledger::summary::{self, Summary};
-use crate::ledger::{LedgerError, Tip};
 
 pub(super) fn recover(
     disk: Arc<dyn Disk>,
@@ -48,7 +49,8 @@ pub(super) fn recover(
         }
     };
     let index = opening.finish();
-    Ok((Files::new(disk, dir.to_owned(), segment_bytes, tail)?.after(base, lengths), index, statement))
+    let files = Files::new(disk, dir.to_owned(), segment_bytes, tail)?.after(base, lengths);
+    Ok(Recovered { files, index, statement })
 }
 
 struct Opening<'a> {

@@ -13,11 +13,14 @@ use fabric_proto::common::BlockData;
 use prost::Message as _;
 use replica_host::disk::{Disk, DiskFile};
 
-use super::{bit, places, salvage};
+use super::{bit, salvage};
 use crate::ledger::base::certificate_of;
+use crate::ledger::block::StoredBlock;
+use crate::ledger::error::LedgerError;
 use crate::ledger::segment::{self, BASE_SEGMENT, HEAD_BYTES, Head, Kind, Position, RECORD_OVERHEAD_BYTES, Record};
+use crate::ledger::state::Ledger;
 use crate::ledger::summary::{self, Summary};
-use crate::ledger::{Ledger, LedgerError, StoredBlock, check_size};
+use crate::ledger::writing::check_size;
 
 type Replacements = BTreeMap<u64, Arc<StoredBlock>>;
 
@@ -54,7 +57,7 @@ impl Ledger {
         }
         let segments: BTreeSet<u32> = {
             let state = self.state();
-            given.keys().flat_map(|number| places(&state, *number)).map(|place| place.segment).collect()
+            given.keys().flat_map(|number| state.index.places(*number)).map(|place| place.segment).collect()
         };
         self.rewrite_all(&segments, &given)?;
         given.values().try_for_each(|block| self.certify(block.number, certificate_of(block)?))
@@ -68,7 +71,7 @@ impl Ledger {
                 return Ok(());
             }
             let lacking: BTreeSet<u32> =
-                flaws.lost.iter().flat_map(|number| places(&state, *number)).map(|place| place.segment).collect();
+                flaws.lost.iter().flat_map(|number| state.index.places(*number)).map(|place| place.segment).collect();
             flaws.files.keys().copied().filter(|segment| !lacking.contains(segment)).collect()
         };
         self.rewrite_all(&segments, &Replacements::new())
@@ -169,7 +172,7 @@ impl Ledger {
                 let gaps = flaws.files.get(&place.segment).map_or(&[][..], |flaw| &flaw.gaps);
                 place.len == 0 || gaps.iter().any(|gap| gap.contains(&place.offset.into()))
             };
-            places(&state, number).iter().any(|place| place.segment != segment && is_damaged(place))
+            state.index.places(number).iter().any(|place| place.segment != segment && is_damaged(place))
         };
         let lost = records.iter().map(|(_, number, _)| *number).filter(|number| flaws.lost.contains(number));
         let whole: Vec<u64> = lost.filter(|number| !is_elsewhere(*number)).collect();

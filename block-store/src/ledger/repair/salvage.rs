@@ -11,8 +11,8 @@ use std::path::Path;
 use replica_host::disk::DiskFile;
 
 use super::bit;
-use crate::ledger::LedgerError;
 use crate::ledger::block::decode_header;
+use crate::ledger::error::LedgerError;
 use crate::ledger::files::explain;
 use crate::ledger::segment::{self, BadRecord, HEAD_BYTES, Head, HeadError, Kind, PRUNED_VERSION, Position, Record};
 

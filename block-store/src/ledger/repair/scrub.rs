@@ -10,8 +10,10 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use super::salvage::{self, Salvage};
+use crate::ledger::error::LedgerError;
 use crate::ledger::segment::{self, BASE_NAME, BASE_SEGMENT, HEAD_BYTES};
-use crate::ledger::{Ledger, LedgerError, summary};
+use crate::ledger::state::Ledger;
+use crate::ledger::summary;
 
 /// The progress of one round of checking a ledger's files for damage.
 #[derive(Clone, Copy, Debug)]

@@ -1,11 +1,13 @@
 //! Reads the `damaged-*` files, which [`Ledger::open_front`] sets aside. They may hold the only copy of intact blocks.
 
+use fabric_proto::block::Tip;
 use replica_host::disk::Disk;
 
-use super::flaws::{difference, name_blocks, runs};
 use super::salvage::{self, Found, Salvage};
+use crate::ledger::error::LedgerError;
+use crate::ledger::flaws::{difference, name_blocks, runs};
 use crate::ledger::segment::{self, Kind, Position};
-use crate::ledger::{Ledger, LedgerError, Tip};
+use crate::ledger::state::Ledger;
 
 /// How the records of `damaged-*` files enter a ledger: as copies, or as index positions that point into those files.
 #[derive(Clone, Copy, PartialEq, Eq)]

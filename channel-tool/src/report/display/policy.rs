@@ -13,7 +13,7 @@ use fabric_proto::msp::{CombinedPrincipal, MspPrincipal, MspRole, OrganizationUn
 use prost::Message as _;
 use sha2::{Digest as _, Sha256};
 
-use super::identity;
+use super::certificates::identity;
 
 /// A policy entry as text; `no policy` if it has none.
 pub fn policy_entry(entry: &PolicyEntry) -> String {

@@ -2,7 +2,9 @@
 
 use fabric_channel::config_tree::{ConfigTree, Group, UnknownFields};
 
-use crate::report::display::{Report, line, policy_entry, value_lines};
+use super::output::{Report, line};
+use super::policy::policy_entry;
+use super::value::value_lines;
 
 /// Prints every group with its version and mod_policy, followed by its values, policies and groups.
 pub fn describe_config(tree: &ConfigTree, report: &mut Report) {

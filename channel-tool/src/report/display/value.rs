@@ -15,7 +15,7 @@ use fabric_proto::protos::{Acls, AnchorPeers};
 use fabric_proto::smartbft::Options;
 use prost::Message;
 
-use super::certificate;
+use super::certificates::certificate;
 
 /// The lines of text that describe a configuration value. They are made on demand to bound memory, because a protobuf
 /// entry of two bytes can give a line of a hundred.

@@ -8,7 +8,7 @@ use prost::encoding::{encode_varint, encoded_len_varint};
 
 /// Builds the gRPC-framed `DeliverResponse` for the encoded block that `pieces` make up. The block's bytes are the
 /// suffix of the result.
-pub(super) fn block_message(pieces: &[&[u8]]) -> Bytes {
+pub(in crate::ledger) fn block_message(pieces: &[&[u8]]) -> Bytes {
     let block_len: usize = pieces.iter().map(|piece| piece.len()).sum();
     let mut out = BytesMut::with_capacity(HEAD_BYTES_MAX + block_len);
     put_head(&mut out, block_len);
@@ -19,7 +19,7 @@ pub(super) fn block_message(pieces: &[&[u8]]) -> Bytes {
 }
 
 /// The gRPC and protobuf framing that precedes a block of this length in a Deliver response.
-pub(super) fn message_head(block_len: usize) -> Bytes {
+pub(in crate::ledger) fn message_head(block_len: usize) -> Bytes {
     let mut out = BytesMut::with_capacity(HEAD_BYTES_MAX);
     put_head(&mut out, block_len);
     out.freeze()

@@ -5,12 +5,12 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use super::budget::MEMORY;
+use crate::ledger::budget::MEMORY;
 use crate::limits::HELD_BLOCKS_BYTES_MAX;
 
 /// Counts a block's memory towards the process's total, until dropped.
 #[derive(Debug)]
-pub(super) struct Weight(usize);
+pub(in crate::ledger) struct Weight(usize);
 
 impl Weight {
     /// Adds a block of `bytes` bytes, plus a fixed overhead, to the process's total of blocks in memory.

@@ -13,7 +13,7 @@ use std::ops::Range;
 use bytes::{Buf as _, BufMut as _};
 use replica_host::dictionary::{self, DEFINITION_BYTES_MAX, Packer, UnpackError, Unpacker};
 
-use super::block::HEADER_FIELD_BYTES_MAX;
+use super::HEADER_FIELD_BYTES_MAX;
 
 /// The size of the pieces in which a block is packed and sent. Blocks up to this size are never split.
 ///
@@ -23,7 +23,7 @@ pub const PIECE_BYTES: usize = 64 * 1024;
 /// Compresses a block by replacing repeated X.509 certificates. `None` if that saves too little to be worth unpacking.
 /// Also `None` if the block would shrink to less than a sixteenth: segment files are bounded by their stored bytes, and
 /// a start unpacks all of the last one.
-pub(super) fn pack(block: &[u8]) -> Option<Vec<u8>> {
+pub(in crate::ledger) fn pack(block: &[u8]) -> Option<Vec<u8>> {
     if block.len() > BLOCK_BYTES_MAX || !dictionary::has_certificate(block) {
         return None;
     }
@@ -47,7 +47,7 @@ pub(super) fn pack(block: &[u8]) -> Option<Vec<u8>> {
 }
 
 /// Restores the block that [`pack`] was given.
-pub(super) fn unpack(packed: &[u8]) -> Result<Vec<u8>, UnpackError> {
+pub(in crate::ledger) fn unpack(packed: &[u8]) -> Result<Vec<u8>, UnpackError> {
     let mut source = Source::new(packed.len(), |range| Ok::<_, UnpackError>(&packed[range]));
     let length = source.number(HEADER_FIELD_BYTES_MAX)?;
     if length > BLOCK_BYTES_MAX {
@@ -62,7 +62,7 @@ pub(super) fn unpack(packed: &[u8]) -> Result<Vec<u8>, UnpackError> {
 
 /// Unpacks the byte range `part` of a block. `read` returns any range of the packed form, which has `packed_bytes`
 /// bytes.
-pub(super) fn unpack_part<B: AsRef<[u8]>, E: From<UnpackError>>(
+pub(in crate::ledger) fn unpack_part<B: AsRef<[u8]>, E: From<UnpackError>>(
     part: Range<usize>,
     packed_bytes: usize,
     read: impl Fn(Range<usize>) -> Result<B, E>,

@@ -20,7 +20,7 @@ pub struct DamageReport {
 }
 
 #[derive(Debug, Default)]
-pub(in crate::ledger) struct Flaws {
+pub(super) struct Flaws {
     /// The damaged files, by segment number.
     pub files: BTreeMap<u32, Flaw>,
     /// Blocks that cannot be read, or whose certificates cannot.
@@ -42,7 +42,7 @@ pub(in crate::ledger) struct Flaws {
 
 /// The damage of one file.
 #[derive(Clone, Debug)]
-pub(in crate::ledger) struct Flaw {
+pub(super) struct Flaw {
     /// A description of the first damage found in the file.
     what: String,
     /// The byte ranges that hold no intact record.

@@ -22,18 +22,18 @@ impl Seats {
     /// certificate. An organisation can list another's CA as its own, so consenters with several issuers raise a count
     /// only from zero to one.
     fn by_issuers<'a>(consenters: impl Iterator<Item = Vec<&'a str>>) -> Self {
-        let mut seats = BTreeMap::new();
+        let mut counts = BTreeMap::new();
         for issuers in consenters {
             for issuer in &issuers {
-                *seats.entry((*issuer).to_owned()).or_insert(0) += usize::from(issuers.len() == 1);
+                *counts.entry((*issuer).to_owned()).or_insert(0) += usize::from(issuers.len() == 1);
             }
         }
-        Self(seats.into_iter().map(|(msp, alone)| (msp, alone.max(1))).collect())
+        Self(counts.into_iter().map(|(msp, alone)| (msp, alone.max(1))).collect())
     }
 
     /// Counts distinct block signers, given by their MSP ids, but no more for an organisation than it runs consenters.
     pub(super) fn consenters_counted<'a>(&self, signers: impl Iterator<Item = &'a str> + Clone) -> usize {
-        self.0.iter().map(|(msp, seats)| signers.clone().filter(|it| it == msp).take(*seats).count()).sum()
+        self.0.iter().map(|(msp, counts)| signers.clone().filter(|it| it == msp).take(*counts).count()).sum()
     }
 }
 
@@ -43,8 +43,8 @@ mod tests {
 
     #[test]
     fn an_organisation_gains_no_seat_by_more_certificates_or_by_claiming_the_nodes_of_others() {
-        let seats = Seats::by_issuers([vec!["a"], vec!["a"], vec!["b", "malicious"], vec!["malicious"]].into_iter());
+        let counts = Seats::by_issuers([vec!["a"], vec!["a"], vec!["b", "malicious"], vec!["malicious"]].into_iter());
         let signers = [["a"; 3], ["malicious"; 3], ["a", "b", "malicious"], ["none"; 3]];
-        assert_eq!(signers.map(|signers| seats.consenters_counted(signers.into_iter())), [2, 1, 3, 0]);
+        assert_eq!(signers.map(|signers| counts.consenters_counted(signers.into_iter())), [2, 1, 3, 0]);
     }
 }
