@@ -1,7 +1,7 @@
-//! Whether the nodes that run are the consenters that an update names, so that their group can order after it.
+//! Checks that the running nodes match the consenters that an update names, so that their group can order after it.
 //!
-//! Open links hide a wrong address or key until the nodes restart, and then no update can correct it. So what counts is
-//! how each node is found now, and not what an earlier configuration says of it.
+//! Connections that are already open hide a wrong address or key until the nodes restart, and then no update can
+//! correct it. So each node is probed anew, whatever an earlier configuration says of it.
 //!
 //! A refusal is final only if it rests on what nodes have shown. If it rests on missing answers, it is undecided.
 
@@ -9,8 +9,8 @@ use blockcutter::update_rule::consenters::name;
 use fabric_channel::{ChannelConfig, Consenter};
 use mod_smart::{ReplicaId, View, Voters};
 
-use super::Refusal;
-use crate::trial::can_begin;
+use super::refusal::Refusal;
+use crate::founding::can_begin;
 
 /// What a frontend has found out about a consenter of the next configuration.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -19,23 +19,23 @@ pub struct ConsenterProbe {
     pub handshake: Handshake,
     /// Whether the present group has this consenter, with the same address and TLS keys.
     pub is_unchanged: bool,
-    /// The frontend's session with the node as a member of the present group.
+    /// The state of the frontend's connection to this node as a member of the present group.
     pub session: Session,
 }
 
 /// The result of dialling a consenter's address.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Handshake {
-    /// No TLS handshake has ended in time.
+    /// No TLS handshake has completed in time.
     #[default]
     None,
-    /// The server has the key that the configuration names.
+    /// The server at the consenter's address has the TLS key that the configuration names.
     NamedKey,
-    /// The server has shown another key.
+    /// The server at the consenter's address has shown another TLS key than the configuration names.
     OtherKey,
 }
 
-/// A frontend's session with the node that a consenter names.
+/// What a frontend's existing connection to a node shows about the keys that an update names for that node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Session {
     /// The frontend has no session with the node.
@@ -51,7 +51,8 @@ pub enum Session {
     OtherSigningKey,
 }
 
-/// Whether an update changes a member, an address or a TLS key.
+/// Whether an update changes a consenter's id, key, address or TLS keys. If so, the consenters must be dialled before
+/// the update is submitted.
 #[must_use]
 pub fn needs_probes(current: &ChannelConfig, next: &ChannelConfig) -> bool {
     let described = |it: &Consenter| {
@@ -61,14 +62,15 @@ pub fn needs_probes(current: &ChannelConfig, next: &ChannelConfig) -> bool {
     !current.consenters().iter().map(described).eq(next.consenters().iter().map(described))
 }
 
-/// Checks an update that moves the channel to the group `view`. A new group needs `n - f` members to begin, and a
-/// crash-only group needs all (docs/internals/recovery.md#a-new-group). In a trial, the `founders` may be enough.
+/// Checks that enough consenters are reachable for an update that moves the channel to the new group `view`. Such a
+/// group needs `n - f` members to begin, and a crash-only group needs all (docs/internals/recovery.md#a-new-group). The
+/// `founders`, the consenters that stay, may be enough if the group is tried out before the move.
 ///
 /// # Errors
 /// The consenters that are missing, and the remedy.
-pub fn check_move(view: &View, founders: Voters, sightings: &[(&Consenter, ConsenterProbe)]) -> Result<(), Refusal> {
-    check_or_undecided(sightings, |sightings| {
-        check(sightings, ConsenterProbe::absence_from_move, |there| can_begin(view, founders, there))
+pub fn check_move(view: &View, founders: Voters, probes: &[(&Consenter, ConsenterProbe)]) -> Result<(), Refusal> {
+    check_or_undecided(probes, |probes| {
+        check(probes, ConsenterProbe::absence_from_move, |there| can_begin(view, founders, there))
     })
 }
 
@@ -78,44 +80,44 @@ pub fn check_move(view: &View, founders: Voters, sightings: &[(&Consenter, Conse
 ///
 /// # Errors
 /// The consenters that would be cut off, and the remedy.
-pub fn check_relink(view: &View, sightings: &[(&Consenter, ConsenterProbe)]) -> Result<(), Refusal> {
+pub fn check_relink(view: &View, probes: &[(&Consenter, ConsenterProbe)]) -> Result<(), Refusal> {
     let absence = |it: ConsenterProbe| it.absence().filter(|_| !it.is_unchanged || it.session != Session::None);
-    check_or_undecided(sightings, |sightings| {
-        let misnamed = sightings.iter().filter(|(_, it)| absence(*it).is_some()).count();
-        check(sightings, absence, |there| misnamed <= 1 || view.is_quorum(there))
+    check_or_undecided(probes, |probes| {
+        let misnamed = probes.iter().filter(|(_, it)| absence(*it).is_some()).count();
+        check(probes, absence, |there| misnamed <= 1 || view.is_quorum(there))
     })
 }
 
 fn check_or_undecided<'c>(
-    sightings: &[(&'c Consenter, ConsenterProbe)],
+    probes: &[(&'c Consenter, ConsenterProbe)],
     check: impl Fn(&[(&'c Consenter, ConsenterProbe)]) -> Result<(), String>,
 ) -> Result<(), Refusal> {
-    check(sightings).map_err(|why| Refusal::new(why, check(&at_best(sightings)).is_ok()))
+    check(probes).map_err(|why| Refusal::new(why, check(&at_best(probes)).is_ok()))
 }
 
-fn at_best<'c>(sightings: &[(&'c Consenter, ConsenterProbe)]) -> Vec<(&'c Consenter, ConsenterProbe)> {
-    sightings.iter().map(|(consenter, seen)| (*consenter, seen.at_best())).collect()
+fn at_best<'c>(probes: &[(&'c Consenter, ConsenterProbe)]) -> Vec<(&'c Consenter, ConsenterProbe)> {
+    probes.iter().map(|(consenter, seen)| (*consenter, seen.at_best())).collect()
 }
 
 fn check(
-    sightings: &[(&Consenter, ConsenterProbe)],
+    probes: &[(&Consenter, ConsenterProbe)],
     absence: impl Fn(ConsenterProbe) -> Option<&'static str>,
     suffice: impl FnOnce(Voters) -> bool,
 ) -> Result<(), String> {
-    let there = (0..).zip(sightings).filter(|(_, (_, it))| absence(*it).is_none());
+    let there = (0..).zip(probes).filter(|(_, (_, it))| absence(*it).is_none());
     if suffice(there.map(|(at, _)| ReplicaId(at)).collect()) {
         return Ok(());
     }
     let missing: Vec<String> =
-        sightings.iter().filter_map(|(consenter, it)| Some(name(consenter) + absence(*it)?)).collect();
-    let (count, found) = (sightings.len(), sightings.len() - missing.len());
+        probes.iter().filter_map(|(consenter, it)| Some(name(consenter) + absence(*it)?)).collect();
+    let (count, found) = (probes.len(), probes.len() - missing.len());
     let mut why = format!(
         "it would leave the channel without a live quorum: of its {count} consenters {found} are in reach, which is too \
          few; not in reach: {}. Send the update again once they answer at these addresses. Start the nodes that do not \
          run, and join new ones with the present config block first",
         missing.join(", ")
     );
-    if sightings.iter().any(|(_, it)| absence(*it).is_some() && it.suggests_wrong_key()) {
+    if probes.iter().any(|(_, it)| absence(*it).is_some() && it.suggests_wrong_key()) {
         why += ". Where a node has another key, check the certificates and the address that the update names. Change keys \
                 or addresses of one consenter at a time, and restart its node with what the channel then names before you \
                 change the next. ";
@@ -131,8 +133,9 @@ fn check(
 }
 
 impl ConsenterProbe {
-    /// Like [`Self::absence`], but accepts an unchanged member whose TLS client key is unknown. A member that has just
-    /// restarted may have no link yet, and the trial shows whether its key is right.
+    /// Why the consenter could not take part in a new group. Like [`Self::absence`], but accepts an unchanged member
+    /// whose TLS client key is unknown: one that has just restarted may have no link yet, and the trial run of the new
+    /// group shows whether its key is right.
     fn absence_from_move(self) -> Option<&'static str> {
         self.absence().filter(|_| !self.is_unchanged || self.session != Session::UnknownClientKey)
     }
@@ -158,7 +161,7 @@ impl ConsenterProbe {
         self.handshake == Handshake::OtherKey || !matches!(self.session, Session::None | Session::Stands)
     }
 
-    /// The best case: every answer that the node has not given is assumed to be good.
+    /// This probe result in the best case: every answer that the node has not given is assumed to be good.
     fn at_best(self) -> Self {
         if self.handshake == Handshake::OtherKey {
             return self;
@@ -199,16 +202,16 @@ mod tests {
 
     type Check = fn(&View, &[(&Consenter, ConsenterProbe)]) -> Result<(), Refusal>;
 
-    fn judged(check: Check, sightings: &[ConsenterProbe]) -> Result<(), Refusal> {
+    fn judged(check: Check, probes: &[ConsenterProbe]) -> Result<(), Refusal> {
         let genesis = include_bytes!("../../../fabric-channel/tests/data/bft/genesis.block");
         let config = ChannelConfig::from_block(&Block::decode(&genesis[..]).unwrap()).unwrap();
-        let sightings: Vec<_> = config.consenters().iter().zip(sightings.iter().copied()).collect();
-        check(&View::flat(GroupId([1; 32]), sightings.len()).unwrap(), &sightings)
+        let probes: Vec<_> = config.consenters().iter().zip(probes.iter().copied()).collect();
+        check(&View::flat(GroupId([1; 32]), probes.len()).unwrap(), &probes)
     }
 
     #[test]
     fn a_new_group_counts_only_nodes_that_could_begin_it() {
-        let check_move: Check = |view, sightings| check_move(view, Voters::NONE, sightings);
+        let check_move: Check = |view, probes| check_move(view, Voters::NONE, probes);
         for absent in
             [DOWN, PAUSED, MOVED, FOLLOWING, MISNAMED, MISNAMED_BEFORE, CLIENT_KEY, UNPROVEN, SIGNING_KEY, SERVER_KEY]
         {
@@ -222,7 +225,7 @@ mod tests {
 
     #[test]
     fn silence_is_no_verdict_and_casts_no_doubt_on_a_key() {
-        let check_move: Check = |view, sightings| check_move(view, Voters::NONE, sightings);
+        let check_move: Check = |view, probes| check_move(view, Voters::NONE, probes);
         for (check, silent) in
             [(check_move, DOWN), (check_move, PAUSED), (check_move, FOLLOWING), (check_relink, PAUSED)]
         {
@@ -234,7 +237,7 @@ mod tests {
 
     #[test]
     fn keys_that_nodes_have_shown_are_a_verdict_whoever_else_is_silent() {
-        let check_move: Check = |view, sightings| check_move(view, Voters::NONE, sightings);
+        let check_move: Check = |view, probes| check_move(view, Voters::NONE, probes);
         for shown in [MISNAMED, CLIENT_KEY, SIGNING_KEY, SERVER_KEY] {
             for check in [check_move, check_relink] {
                 let verdict = judged(check, &[WELL, PAUSED, shown, shown]);

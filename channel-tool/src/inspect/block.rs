@@ -8,8 +8,8 @@ use fabric_proto::metadata::{SignerHeader, last_config_index, parse_signatures_s
 use prost::Message as _;
 
 use super::envelope;
-use crate::display::{self, Report, line};
-use crate::time;
+use crate::report::display::{self, Report, line};
+use crate::report::time;
 
 /// Prints a block, and then the configuration in it if it is a configuration block.
 pub(super) fn describe(block: &Block, report: &mut Report) {
@@ -39,7 +39,8 @@ pub(super) fn describe(block: &Block, report: &mut Report) {
             Err(why) => line!(report, "    {index}: {why}"),
         }
     }
-    // Every entry must be canonical, except that a lone CONFIG envelope may lack its signature, as in a genesis block.
+    // Report envelopes that are not in the canonical encoding. A lone CONFIG envelope may lack its signature, as in a
+    // genesis block.
     if let Err(why) = block::check_entries(block.entries()) {
         line!(report, "  data form      {why}");
     }

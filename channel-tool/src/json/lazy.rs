@@ -9,7 +9,7 @@ use std::io;
 use serde::{Serialize, Serializer};
 use serde_json::Value;
 
-use crate::display::{Report, in_json};
+use crate::report::display::{Report, in_json};
 
 pub(crate) enum Json {
     Ready(Value),
@@ -76,7 +76,8 @@ impl Serialize for Once {
     }
 }
 
-/// Escapes the unprintable characters that JSON allows in strings.
+/// A writer that escapes the unprintable characters which JSON allows in strings, so that a file cannot send escape
+/// sequences to the terminal.
 struct Escaped<'a, 'b>(&'a mut Report<'b>);
 
 impl io::Write for Escaped<'_, '_> {

@@ -7,8 +7,10 @@ use fabric_proto::common::{self, Block, ChannelHeader, HeaderType, SignatureHead
 use prost::Message as _;
 use serde_json::json;
 
-use super::{Json, base64, base64_list, decoded, msp, object, optional, tree};
-use crate::time;
+use super::fields::{base64, base64_list, decoded, optional};
+use super::lazy::{Json, object};
+use super::{msp, tree};
+use crate::report::time;
 
 /// The JSON of a `Block` message.
 pub(crate) fn block(block: Block) -> Json {
@@ -48,8 +50,8 @@ pub(crate) fn envelope(envelope: &Envelope) -> Json {
 
 fn config_content(bytes: &bytes::Bytes) -> Option<Json> {
     let content = ConfigContent::decode(bytes).ok()?;
-    // Decode `last_update` as an envelope only if it holds an update. CONFIG envelopes could otherwise nest without
-    // bound.
+    // Decode the field `last_update` as an envelope only if it holds an update. CONFIG envelopes could otherwise nest
+    // without bound.
     let last_update = |update: common::Envelope| {
         let bytes = update.encode_to_vec().into();
         if SignedUpdate::read(&bytes).is_ok() { entry(bytes) } else { base64(&bytes).into() }

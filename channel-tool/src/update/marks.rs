@@ -1,4 +1,4 @@
-//! The commands of `channel update` that change the group marks.
+//! The commands of `channel update` that change group marks: the orderer capabilities that are part of a group's id.
 
 use std::num::NonZeroU32;
 
@@ -8,7 +8,7 @@ use fabric_channel::authoring::edit::{make_marks_portable, set_incarnation};
 
 use crate::arguments::{DraftArgs, IncarnationArgs};
 use crate::artifact::read_bundle;
-use crate::display::Report;
+use crate::report::display::Report;
 use crate::report::write_update;
 
 pub(super) fn incarnation(IncarnationArgs { to, draft }: &IncarnationArgs, report: &mut Report) -> anyhow::Result<()> {

@@ -9,11 +9,12 @@ use prost::Message as _;
 
 use crate::arguments::{SignArgs, WrapArgs};
 use crate::artifact::read_update;
-use crate::display::{self, Report, line};
+use crate::files;
 use crate::msp_folder::SigningIdentity;
-use crate::{files, time};
+use crate::report::display::{self, Report, line};
+use crate::report::time;
 
-/// Adds one signature to each file that lacks it.
+/// Adds the administrator's signature to each update file that lacks it.
 pub(super) fn sign(arguments: &SignArgs, report: &mut Report) -> anyhow::Result<()> {
     let signer = SigningIdentity::read(&arguments.signer.msp_dir, &arguments.signer.msp_id)?;
     let mut signed_before = Vec::new();

@@ -2,7 +2,7 @@
 //!
 //! A damaged segment is written anew beside the old file, which stays until a rename replaces it. A crash leaves either
 //! the old or the new. The damaged bytes are copied into the new file while a record of the segment is still lost, or
-//! while it is unknown what the damage has cost, so that every start finds the damage again.
+//! while the damage may have cost an unknown number of the newest blocks, so that every start finds the damage again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -13,15 +13,18 @@ use fabric_proto::common::BlockData;
 use prost::Message as _;
 use replica_host::disk::{Disk, DiskFile};
 
-use super::{bit, places, salvage};
+use super::{bit, salvage};
 use crate::ledger::base::certificate_of;
+use crate::ledger::block::StoredBlock;
+use crate::ledger::error::LedgerError;
 use crate::ledger::segment::{self, BASE_SEGMENT, HEAD_BYTES, Head, Kind, Position, RECORD_OVERHEAD_BYTES, Record};
+use crate::ledger::state::Ledger;
 use crate::ledger::summary::{self, Summary};
-use crate::ledger::{Ledger, LedgerError, StoredBlock, check_size};
+use crate::ledger::writing::check_size;
 
 type Replacements = BTreeMap<u64, Arc<StoredBlock>>;
 
-/// A damaged segment.
+/// The bytes of a damaged segment file, and the ranges in it that hold no intact record.
 #[derive(Clone, Copy)]
 struct DamagedSegment<'a> {
     bytes: &'a [u8],
@@ -30,20 +33,22 @@ struct DamagedSegment<'a> {
     is_cut: bool,
 }
 
-/// A segment that has been written anew.
+/// The new file that replaces a damaged segment, with the positions of its records.
 struct Rewritten {
     head: Head,
     len: u64,
     places: Vec<(Kind, u64, Position)>,
     summary: Summary,
     lost: BTreeSet<u64>,
-    /// Where the damaged bytes are in the new file, if they were copied.
+    /// The range in the new file to which the old file's damaged bytes were copied, so that every start finds the
+    /// damage. `None` if the repair is complete.
     remains: Option<Range<u64>>,
 }
 
 impl Ledger {
-    /// Replaces the lost records of these blocks. The caller has verified their certificates, that their headers belong
-    /// to this chain, and the data of block 0. Appends and reads go on meanwhile.
+    /// Repairs the ledger with these encoded blocks from other nodes, replacing damaged records. The caller has
+    /// verified their certificates, that their headers belong to this chain, and the data of block 0. Appends and reads
+    /// go on meanwhile.
     pub fn mend(&self, blocks: &[Bytes]) -> Result<(), LedgerError> {
         let mut given = Replacements::new();
         for encoded in blocks {
@@ -52,13 +57,13 @@ impl Ledger {
         }
         let segments: BTreeSet<u32> = {
             let state = self.state();
-            given.keys().flat_map(|number| places(&state, *number)).map(|place| place.segment).collect()
+            given.keys().flat_map(|number| state.index.places(*number)).map(|place| place.segment).collect()
         };
         self.rewrite_all(&segments, &given)?;
         given.values().try_for_each(|block| self.certify(block.number, certificate_of(block)?))
     }
 
-    /// Repairs the files whose damage has cost no block that is still missing.
+    /// Rewrites the damaged segment files that need no block from another node to be whole again.
     pub fn mend_files(&self) -> Result<(), LedgerError> {
         let segments: BTreeSet<u32> = {
             let (state, flaws) = (self.state(), self.flaws());
@@ -66,7 +71,7 @@ impl Ledger {
                 return Ok(());
             }
             let lacking: BTreeSet<u32> =
-                flaws.lost.iter().flat_map(|number| places(&state, *number)).map(|place| place.segment).collect();
+                flaws.lost.iter().flat_map(|number| state.index.places(*number)).map(|place| place.segment).collect();
             flaws.files.keys().copied().filter(|segment| !lacking.contains(segment)).collect()
         };
         self.rewrite_all(&segments, &Replacements::new())
@@ -99,9 +104,9 @@ impl Ledger {
         Ok(())
     }
 
-    /// Corrects single flipped bits of `records` in `old`, and marks as lost any record with other damage and no
-    /// replacement in `given`. Returns true if that damage is new. The old file must then stay, because the next read
-    /// may succeed.
+    /// Checks the `records` in `old`, the bytes of a segment that is being rewritten. Corrects single flipped bits, and
+    /// marks as lost any record with other damage and no replacement in `given`. Returns true if such damage is new.
+    /// The old file must then stay, because the next read may succeed.
     fn finds_more_damage(
         &self,
         segment: u32,
@@ -167,7 +172,7 @@ impl Ledger {
                 let gaps = flaws.files.get(&place.segment).map_or(&[][..], |flaw| &flaw.gaps);
                 place.len == 0 || gaps.iter().any(|gap| gap.contains(&place.offset.into()))
             };
-            places(&state, number).iter().any(|place| place.segment != segment && is_damaged(place))
+            state.index.places(number).iter().any(|place| place.segment != segment && is_damaged(place))
         };
         let lost = records.iter().map(|(_, number, _)| *number).filter(|number| flaws.lost.contains(number));
         let whole: Vec<u64> = lost.filter(|number| !is_elsewhere(*number)).collect();
@@ -190,7 +195,8 @@ impl Ledger {
     }
 }
 
-/// Writes these records of the old segment, or their replacements, to the file [`NEW`], and syncs it.
+/// Writes a repaired copy of a segment to the file [`NEW`], and syncs it. Each of `records` is copied if it is intact,
+/// and otherwise taken from `given`.
 fn write(
     disk: &dyn Disk,
     head: Head,
@@ -238,7 +244,8 @@ fn write(
     Ok(new)
 }
 
-/// Appends the damaged bytes of the old segment, between zeros so that they cannot pass for records.
+/// Appends the damaged bytes of the old segment to its rewritten file, between zeros so that they cannot pass for
+/// records.
 fn append_remains<'a>(
     file: &dyn DiskFile,
     start: u64,
@@ -252,5 +259,5 @@ fn append_remains<'a>(
     Ok(start..end)
 }
 
-/// The name of a rewritten segment until it is complete.
+/// The temporary file name of a repaired segment, until that file is complete.
 pub(super) const NEW: &str = "repair.new";

@@ -1,13 +1,14 @@
 //! The message in which a block is delivered: a gRPC frame around `DeliverResponse{block}`.
 //!
-//! The head of the message directly precedes the block in one buffer, so all streams send the same bytes and no block
-//! is encoded twice. `block` is field 2 of `DeliverResponse` (fabric-channel/CONTRACT.md#field-numbers).
+//! The framing directly precedes the block in one buffer, so all Deliver streams send the same bytes and no block is
+//! encoded twice. `block` is field 2 of `DeliverResponse` (fabric-channel/CONTRACT.md#field-numbers).
 
 use bytes::{BufMut, Bytes, BytesMut};
 use prost::encoding::{encode_varint, encoded_len_varint};
 
-/// Builds the message of the encoded block that `pieces` make up. The block is the end of the message.
-pub(super) fn block_message(pieces: &[&[u8]]) -> Bytes {
+/// Builds the gRPC-framed `DeliverResponse` for the encoded block that `pieces` make up. The block's bytes are the
+/// suffix of the result.
+pub(in crate::ledger) fn block_message(pieces: &[&[u8]]) -> Bytes {
     let block_len: usize = pieces.iter().map(|piece| piece.len()).sum();
     let mut out = BytesMut::with_capacity(HEAD_BYTES_MAX + block_len);
     put_head(&mut out, block_len);
@@ -17,8 +18,8 @@ pub(super) fn block_message(pieces: &[&[u8]]) -> Bytes {
     out.freeze()
 }
 
-/// The bytes of the gRPC message that precede a block of this length.
-pub(super) fn message_head(block_len: usize) -> Bytes {
+/// The gRPC and protobuf framing that precedes a block of this length in a Deliver response.
+pub(in crate::ledger) fn message_head(block_len: usize) -> Bytes {
     let mut out = BytesMut::with_capacity(HEAD_BYTES_MAX);
     put_head(&mut out, block_len);
     out.freeze()
