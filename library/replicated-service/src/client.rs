@@ -120,8 +120,8 @@ impl Client {
         self.perform(Work::Query(operation.into())).await
     }
 
-    /// Reads through an ordered call, so a result proves that the group can order. [`Self::query`] does not prove that,
-    /// because members that serve need not vote.
+    /// Reads through an ordered request, so a result proves that the group can order. [`Self::query`] does not prove
+    /// that, because members that serve need not vote.
     ///
     /// # Errors
     /// See [`Error::Timeout`] and [`Failure`].
@@ -158,9 +158,9 @@ impl Client {
     ///
     /// # Errors
     /// Nothing is changed if the key is no administrator's, `next` does not follow the present membership, a member
-    /// that joins does not run or goes by another membership, too few others run or catch up in time, the state is too
-    /// large, or no quorum had equal snapshots at the last checkpoint. After an [`Error::Timeout`] the change may be in
-    /// progress: a large state takes long to fetch.
+    /// that joins does not run or was started with another membership, too few others run or catch up in time, the
+    /// state is too large, or no quorum had equal snapshots at the last checkpoint. After an [`Error::Timeout`] the
+    /// change may be in progress: a large state takes long to fetch.
     pub async fn change_members(&self, next: Membership) -> Result<(), Error> {
         let (began, mut warning_due, mut before) = (Instant::now(), WARNING_DELAY, Vec::new());
         let (folders, down) = loop {
@@ -203,8 +203,8 @@ impl Client {
         self.wait_until_served(number).await.map_err(late)
     }
 
-    /// Asks the members whether the change to `next` can go ahead. Returns the folder ids of the members of `next` that
-    /// run, and the [`awaited`] members. Fails if the change must be refused.
+    /// Asks the members whether the change to `next` can go ahead. Returns the data folder ids of the members of `next`
+    /// that run, and the members that must catch up first (see [`awaited`]). Fails if the change must be refused.
     async fn survey(
         &self,
         present: &Membership,
@@ -213,8 +213,8 @@ impl Client {
     ) -> Result<(Folders, Vec<u32>), Error> {
         let asked = next.members().iter().map(|member| self.newest_at(member, present));
         let (answers, split) = join(join_all(asked), split_of(present, &self.driver.key)).await;
-        // Each member would found the next group with its own state, and the journal that could undo that would be
-        // removed.
+        // Refuse the change while no quorum has equal snapshots. Each member would begin the next group with its own
+        // state, and the old journal, from which they could be repaired, would be removed.
         if let Some(split) = split {
             return Err(Error::Node(format!("nothing was changed, because {split}")));
         }
@@ -259,7 +259,7 @@ impl Client {
     }
 
     /// Whether enough members name a successor of `present`. This client may not have heard of the successor yet, and a
-    /// single node that knows a newer membership may just have a mistaken file.
+    /// single node that knows a newer membership may just have a mistaken membership file.
     async fn is_replaced(&self, present: &Membership) -> bool {
         let asked: Vec<_> =
             present.members().iter().map(|it| status_at(it, &self.driver.key, present.number())).collect();
@@ -300,9 +300,11 @@ impl Client {
     }
 }
 
-/// How long a change waits for a node that was started with an old file, and learns of one membership after another.
+/// How long a change of members waits for a node that was started with an old membership file, and must learn of the
+/// later memberships one by one.
 const FOLLOWING_TIME_MAX: Duration = Duration::from_secs(30);
 
-/// How long a change waits for members before it first logs why. The warning repeats every [`WARNING_PAUSE`].
+/// How long a change of members waits for lagging members before it first logs why. The warning repeats every
+/// [`WARNING_PAUSE`].
 const WARNING_DELAY: Duration = Duration::from_secs(5);
 const WARNING_PAUSE: Duration = Duration::from_secs(60);

@@ -1,4 +1,4 @@
-//! A membership as a TOML file, and what counts as an empty folder.
+//! Reads and writes a membership as a TOML file, and tells whether a folder counts as empty.
 
 use std::fs::File;
 use std::io::Write as _;
@@ -32,7 +32,7 @@ pub fn write_membership(path: impl AsRef<Path>, membership: &Membership) -> Resu
         if file.metadata()?.is_file() {
             file.sync_all()?;
             match File::open(std::path::absolute(path)?.with_file_name(".")) {
-                // A folder that may only be written cannot be synced.
+                // Ignore a folder without read permission: it cannot be opened, and so cannot be synced.
                 Err(error) if error.kind() == std::io::ErrorKind::PermissionDenied => {}
                 folder => folder?.sync_all()?,
             }

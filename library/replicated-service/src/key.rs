@@ -34,8 +34,8 @@ use crate::error::Error;
 #[derive(Clone)]
 pub struct SecretKey(pub(crate) Arc<KeyPair>);
 
-/// The key material behind a [`SecretKey`]. A separate type, so that the host's traits stay out of the public
-/// interface.
+/// The key material behind a [`SecretKey`]. A separate type, so that the traits of `mod-smart` and `replica-host` stay
+/// out of the public interface.
 pub(crate) struct KeyPair {
     seed: [u8; 32],
     pair: Ed25519KeyPair,
@@ -144,8 +144,8 @@ pub(crate) fn contact(member: &Member) -> Contact {
 
 /// The key that identifies the holder of a TLS certificate, both raw and as SPKI. `None` unless it is an Ed25519 key.
 ///
-/// The result must be the key by which the listener counts connections. Anybody can vouch for a key, so one key could
-/// otherwise take all connection slots.
+/// The result must be the key by which the listener counts connections. Anybody can sign a delegation to another's TLS
+/// key. If the two keys differed, one holder could appear under many owners and take all connection slots.
 pub(crate) fn holder_of(certificate: &CertificateDer<'_>) -> Option<(PublicKey, Spki)> {
     let spki = Spki::of_owner(certificate).ok()?;
     let key = PublicKey(spki.der().strip_prefix(&SPKI_PREFIX)?.try_into().ok()?);

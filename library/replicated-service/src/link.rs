@@ -35,7 +35,8 @@ impl Link {
         Ok(link)
     }
 
-    /// Connects to a member under a random caller id, for questions that need no calls.
+    /// Connects to a member under a random per-connection id. Such a link can ask questions, but cannot submit requests
+    /// for ordering.
     pub(crate) async fn visit(member: &Member, key: &SecretKey) -> anyhow::Result<Self> {
         Self::dial(member, key, Caller(random()?)).await
     }
@@ -61,7 +62,8 @@ impl Incoming {
             let arrived = self.0.arrived_bytes();
             match timeout(SILENCE_MAX, self.0.read_frame()).await {
                 Ok(frame) => return Ok(ToClient::decode(frame?.context("it has closed the connection")?.payload)?),
-                // A large message may take long, but a trickle must not hold the connection.
+                // Keep waiting while enough bytes arrive. A large message may take long, but a member that sends only a
+                // trickle must not hold the connection.
                 Err(_) if self.0.arrived_bytes() >= arrived + PROGRESS_BYTES_MIN => {}
                 Err(_) => bail!("it has been silent for {SILENCE_MAX:?}"),
             }
@@ -83,7 +85,7 @@ pub(crate) fn frame(message: &[u8]) -> Bytes {
     encode_frame(1, &[message])
 }
 
-/// Most bytes of a frame: the largest message, plus room for the seal of a request in it.
+/// Most bytes of a frame: the largest message, plus room for the header and signature of a request in it.
 const FRAME_BYTES_MAX: usize = MESSAGE_BYTES_MAX + 1024;
 
 /// How long a connection may be silent before it is dropped. Clients ping at least every five seconds, and members

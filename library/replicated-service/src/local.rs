@@ -62,7 +62,8 @@ impl LocalGroup {
             let dir = dir.display();
             return Err(Error::config(format_args!("{dir} holds a group already; name another folder for a new one")));
         }
-        // Write only after all checks, because an existing key file makes the next attempt fail.
+        // Write the key files only after all checks, because a key file that is left behind makes the next attempt
+        // fail.
         DirDisk::open_creating(dir.clone(), private::create_searchable_folder).map_err(Error::config)?;
         let mut saved = Vec::new();
         let written = keys.iter().try_for_each(|(path, key)| key.save(path).map(|()| saved.push(path)));
@@ -164,7 +165,8 @@ fn free_port() -> Result<(SocketAddr, UdpSocket), Error> {
 
 /// Claims a port by binding a UDP socket, if nobody listens on the TCP port. The TCP probe alone is not enough, because
 /// the port's member may be down. The UDP socket excludes the claims of all processes, ends with its own process, and
-/// leaves TCP to the member. It is bound first, so that the probe is in no member's way.
+/// leaves the TCP port to the member. It is bound first, so that the probe never takes the TCP port of another group's
+/// member that is about to start.
 fn claim_port(address: SocketAddr) -> Option<UdpSocket> {
     UdpSocket::bind(address).ok().filter(|_| TcpListener::bind(address).is_ok())
 }

@@ -141,7 +141,7 @@ impl fmt::Debug for NodeConfig {
 pub struct Node {
     shared: Arc<Shared>,
     address: SocketAddr,
-    /// Set when everything has ended, with the failure if there was one.
+    /// Set when all of the node's tasks have ended, with the failure if there was one.
     ended: watch::Receiver<Option<Result<(), Halt>>>,
     running: DropGuard,
 }
@@ -151,8 +151,8 @@ impl Node {
     ///
     /// `service` must be in its initial state, which is the same at every member and every start. A node that lags or
     /// has lost its disk catches up in the background. This method waits for the others only if the node's
-    /// [`Storage`](crate::Storage) is behind its stored state, because the storage was lost or a fill was cut short.
-    /// While the others fill the storage, the node listens but may not vote.
+    /// [`Storage`](crate::Storage) is behind its stored state, because the storage was lost or copying it was cut
+    /// short. While it copies the storage from the others, the node listens but may not vote.
     ///
     /// # Errors
     /// The address or the folder is in use, the folder belongs to another service or lacks a part, the service refuses

@@ -1,4 +1,5 @@
-//! Detects members whose states differ, at and between checkpoints, and chooses the copy that fills a lagging storage.
+//! Detects members whose states differ, at and between checkpoints. Also chooses which version of a service's on-disk
+//! storage a lagging member copies from the others.
 
 pub mod aim;
 pub mod camps;

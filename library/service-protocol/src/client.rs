@@ -22,33 +22,36 @@ use crate::pinned;
 use crate::succession::Successor;
 use crate::tally::Tally;
 
-/// The host's id for an operation, below 2^63. Operations in flight must have distinct tickets, and a query's ticket
-/// must never be used again.
+/// The id that the code around a [`Client`] gives an operation, below 2^63. Operations in flight must have distinct
+/// tickets, and a query's ticket must never be used again.
 pub type Ticket = u64;
 
-/// What the host must do for a client.
+/// An action that the client's state machine, which does no I/O, asks the surrounding code to perform.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Output {
     /// Send the message to these members. The message may be lost.
     Send(Voters, ToMember),
-    /// An operation has ended.
+    /// The operation with this ticket has ended, with this result.
     Done(Ticket, Result<Bytes, Failure>),
-    /// Drop all links, and connect to these members. Later outputs and inputs name replicas of their view.
+    /// The membership has changed: drop all links, and connect to the new members. Replica ids in later outputs and
+    /// inputs refer to the new membership.
     Moved(Membership),
 }
 
-/// A client, without its links. After any inputs, the host calls [`Client::poll`].
+/// The state machine of a client, without I/O. After any inputs, the code that owns the connections calls
+/// [`Client::poll`].
 pub struct Client {
     membership: Membership,
     successor: Successor,
-    /// The members that have reported that they serve, over a link that is still up.
+    /// The members that have reported that they take requests, over a link that is still up.
     serving: Voters,
-    /// How many calls each member has executed.
+    /// How many calls (signed batches of operations, of all clients) each member has reported as executed.
     progress: Tally<u64>,
     calls: Calls,
     queries: Queries,
     ping_due: Time,
-    /// The number of the call that was in flight when a ping was last due.
+    /// The number of the call (batch of operations) that was in flight when a ping was last due. If the same call is in
+    /// flight at the next ping, it counts as stuck.
     awaited_before: Option<u64>,
     pings_spared: u32,
     outputs: Vec<Output>,
@@ -60,7 +63,7 @@ pub struct Credentials {
     pub caller: Caller,
     /// The private key that signs requests.
     pub key: Box<dyn Signer + Send>,
-    /// The client's signed statement that this caller acts for it.
+    /// A statement, signed with the client's long-term key, that the per-connection key `caller` acts for the client.
     pub introduction: Introduction,
     /// The number of the caller's first session: the microseconds since 1970.
     pub session: SessionId,
@@ -90,14 +93,14 @@ impl Client {
         &self.membership
     }
 
-    /// The members that currently serve this client.
+    /// The members that are connected and have reported that they take requests.
     #[must_use]
     pub const fn serving(&self) -> Voters {
         self.serving
     }
 
-    /// Orders an operation. One client's operations are executed in the order of its `invoke` calls. The host must
-    /// bound their total size.
+    /// Queues an operation to be ordered. One client's operations are executed in the order of its `invoke` calls. The
+    /// queue has no limit, so the user of this method must bound their total size.
     pub fn invoke(&mut self, ticket: Ticket, operation: Operation) {
         match &operation {
             Operation::Execute(bytes) | Operation::Query(bytes) if bytes.len() > OPERATION_BYTES_MAX => {
@@ -107,7 +110,8 @@ impl Client {
         }
     }
 
-    /// Reads without ordering. If no quorum gives equal answers, the read is pinned to the next ordered call.
+    /// Reads without ordering. If no quorum gives equal answers, the read is repeated as a pinned read, which members
+    /// answer right after they execute this client's next ordered request.
     pub fn query(&mut self, now: Time, ticket: Ticket, operation: Bytes) {
         if operation.len() > OPERATION_BYTES_MAX {
             return self.outputs.push(Output::Done(ticket, Err(Failure::OperationTooLarge)));
@@ -120,7 +124,7 @@ impl Client {
         self.outputs.push(Output::Send(asked, ToMember::Query { membership, id: ticket, operation }));
     }
 
-    /// A link to this member has come up, and the host has sent its [`ToMember::Hello`].
+    /// Reports that a link to this member has come up, and that [`ToMember::Hello`] was sent on it.
     pub fn on_connected(&mut self, member: ReplicaId) {
         self.on_disconnected(member);
         self.calls.on_connected(member);
@@ -154,7 +158,7 @@ impl Client {
         }
     }
 
-    /// Sends what is due, and returns what the host must do, in order.
+    /// Advances the timers, and returns the actions to perform, in order.
     pub fn poll(&mut self, now: Time) -> Vec<Output> {
         for (ticket, operation) in self.queries.poll(now, &self.membership, self.serving, &mut self.outputs) {
             self.calls.push_read(ticket, operation);
@@ -173,8 +177,8 @@ impl Client {
         [self.calls.deadline(), self.queries.deadline()].into_iter().flatten().fold(self.ping_due, Time::min)
     }
 
-    /// Pings the members that are due. A member announces changes of its status by itself, so a serving member is
-    /// seldom pinged, unless a call is stuck.
+    /// Asks members for their status. A member announces changes of its status by itself, so one that takes requests is
+    /// seldom pinged, unless this client's ordered request is stuck.
     fn ping_if_needed(&mut self) {
         let awaited = self.calls.awaited();
         let is_stuck = std::mem::replace(&mut self.awaited_before, awaited) == awaited && awaited.is_some();
@@ -224,7 +228,8 @@ impl std::fmt::Debug for Client {
     }
 }
 
-/// How often a client asks a member for its status, if the member does not serve or a call is stuck.
+/// How often a client asks a member for its status, if the member takes no requests or the client's ordered request is
+/// stuck.
 pub const PING_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How many pings to a serving member are skipped after each one that is sent. A link that stays silent much longer is

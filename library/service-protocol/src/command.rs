@@ -1,4 +1,4 @@
-//! The bodies of ordered requests, and which of them a member may hold.
+//! The bodies of ordered requests, and which of them a member may accept for ordering.
 //!
 //! A member votes only for requests that [`validate`] accepts. So one correct member has checked whatever is decided,
 //! and execution verifies no signature.
@@ -17,19 +17,21 @@ use crate::membership::Membership;
 pub enum Command {
     /// Operations of a client.
     Call(Call),
-    /// The clock of a member.
+    /// A member's reading of its clock, from which the agreed time is computed.
     Reading(Reading),
 }
 
-/// The operations that a caller sends under one signature. A caller has one call in flight at a time.
+/// The operations that a caller (one connected client) sends under one signature. A caller has one call in flight at a
+/// time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Call {
-    /// Proves which client the caller acts for.
+    /// Proves for which long-term client key the per-connection key that signs this call acts.
     pub introduction: Introduction,
-    /// Counts the calls of this caller, from 1.
+    /// Counts the calls (batches of operations) of this connected client, from 1.
     pub number: u64,
-    /// Set if the call was sent before, in another request: a lower bound on how many calls the service had executed by
-    /// then.
+    /// Set if these operations were sent before, in another request. The value is a lower bound on how many calls of
+    /// all clients the service had executed by then. With it, members tell whether they may have forgotten executing
+    /// this call.
     pub repeated_since: Option<u64>,
     /// The operations, in the order of their execution.
     pub operations: Vec<Operation>,
@@ -51,7 +53,8 @@ pub enum Operation {
 pub struct Change {
     /// The membership that is to replace the current one.
     pub next: Membership,
-    /// The ids of their data folders that the next members reported to the administrator just before the change.
+    /// The random id of each next member's data folder, as reported to the administrator just before the change. A
+    /// member that still has that folder knows that it has lost no votes, and may vote at once in the new group.
     pub folders: Folders,
 }
 
@@ -65,18 +68,19 @@ pub struct Reading {
     pub micros: u64,
     /// Fresh random bytes.
     pub nonce: [u8; 32],
-    /// The member's data folder, which a change of the membership must name even if the member is down by then.
+    /// The random id of the member's data folder. It travels with each clock reading, so that a change of the
+    /// membership can name the folder even if the member is down by then.
     pub folder: FolderId,
     signature: Signature,
 }
 
-/// Why a request is invalid, so that no member may hold it.
+/// Why a request is invalid, so that no member may accept it for ordering.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Invalid {
     /// The body is too long, or does not decode.
     #[error("its body is malformed: {0}")]
     Malformed(#[from] CodecError),
-    /// The introduction or the reading is forged.
+    /// A signature is wrong: the client's on its per-connection key, or the member's on its clock reading.
     #[error("a signature in its body is wrong")]
     Signature,
     /// The membership does not admit the client.
@@ -86,7 +90,8 @@ pub enum Invalid {
 
 /// Checks the body of a request. The verdict depends only on the request and the membership, so all members agree.
 ///
-/// `verified` saves the check of an introduction that this caller has shown before.
+/// `verified` caches the last introduction (a client's signature on its per-connection key) that was found valid, so
+/// that it is not verified again.
 ///
 /// # Errors
 /// No correct client or member sends this request.
@@ -111,7 +116,8 @@ pub fn validate(
             *verified = Some(shown);
             Ok(())
         }
-        // The host resubmits the bodies of ended sessions. Execution skips such a call: its caller repeats it.
+        // A replica resubmits, in its own name, the request bodies of client sessions that have ended. Such a request
+        // is valid, but execution skips it, because the client sends the operations again itself.
         (Command::Call(_), Client::Replica(_)) => Ok(()),
         (Command::Reading(reading), Client::Replica(_)) if reading.is_signed(membership, keyring) => Ok(()),
         (Command::Reading(_), _) => Err(Invalid::Signature),

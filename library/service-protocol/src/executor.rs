@@ -1,4 +1,4 @@
-//! The replicated state: a service, with the last reply to each caller, the agreed clock and the membership.
+//! The replicated state: a service, with the last reply to each connected client, the agreed clock and the membership.
 
 mod clock;
 mod image;
@@ -21,7 +21,7 @@ use crate::message::ToClient;
 use crate::outcome::{Failure, Outcome, result_bytes};
 use crate::service::{At, BadState, Service, Storage};
 
-/// Executes decided requests. Equal decisions lead to equal replies and equal images.
+/// Executes decided requests. Equal decisions lead to equal replies and equal states.
 #[derive(Debug)]
 pub(crate) struct Executor<S> {
     service: S,
@@ -38,7 +38,7 @@ struct Head {
     position: u64,
     clock: Clock,
     replies: Replies,
-    /// The last data folder that each member is known to have had.
+    /// The random id of the last data folder that each member is known to have had.
     folders: Folders,
 }
 
@@ -76,7 +76,8 @@ impl<S: Service> Executor<S> {
         bounded(self.service.query(operation))
     }
 
-    /// The reply to this call, if it is the caller's last one.
+    /// The stored reply to the call (batch of operations) with this number, if it is the last one of that connected
+    /// client.
     pub(crate) fn reply(&self, peer: Peer, number: u64) -> Option<ToClient> {
         Some(ToClient::Reply { number, outcome: self.head.replies.outcome(peer, number)? })
     }
@@ -85,10 +86,10 @@ impl<S: Service> Executor<S> {
         Image::new(self.head.clone(), self.service.snapshot())
     }
 
-    /// A cheap digest of the state. It covers the seed, which hashes the random bytes of all clock readings so far, so
-    /// no other history has the same digest.
+    /// A cheap digest of the state. It covers the seed of the service's random numbers, which hashes the random bytes
+    /// of all clock readings so far, so no other history has the same digest.
     ///
-    /// Neighbouring releases compare the digest, so what it covers must stay.
+    /// Members of neighbouring releases compare the digest, so its inputs must not change.
     pub(crate) fn footprint(&self) -> Footprint {
         let Head { membership, delivered, position, clock, .. } = &self.head;
         let hash = Sha256::new().chain_update(clock.seed()).chain_update(position.to_be_bytes());
@@ -103,7 +104,7 @@ impl<S: Service> Executor<S> {
         Ok(())
     }
 
-    /// Restores everything from the image except the service's own state.
+    /// Restores the membership, clock, stored replies and counters from a snapshot, but not the service's own state.
     pub(crate) fn restore_head(&mut self, image: Image) {
         self.head = image.into_parts().0;
     }
@@ -114,7 +115,8 @@ impl<S: Service> Executor<S> {
     }
 
     /// Executes the requests of the next decision, and stops after a request that changes the membership. The next
-    /// membership begins with the state at that point, and the callers of the remaining requests repeat them there.
+    /// membership begins with the state at that point, and the clients send the remaining requests again to the new
+    /// members.
     ///
     /// `on_reading` is called for each clock reading, with the key of the reading's member. The key is `None` if
     /// another member submitted the reading, because that member may be repeating an old one.
@@ -187,7 +189,7 @@ impl<S: Service> Executor<S> {
         let Head { membership, position, clock, .. } = &mut self.head;
         *position += 1;
         let at = At { peer, position: *position, micros: clock.micros(), seed: clock.seed(), membership };
-        // A copy, so that a service that keeps a part of the operation does not pin the whole request.
+        // Pass a copy, so that a service that keeps a part of the operation does not keep the whole request in memory.
         bounded(self.service.execute(Bytes::copy_from_slice(operation), &at))
     }
 
@@ -198,7 +200,8 @@ impl<S: Service> Executor<S> {
         if !next.follows(self.membership()) {
             return Err(Failure::NotNext);
         }
-        // Nothing undoes a change, and the next group cannot begin with a state that nobody can store.
+        // Refuse the change if the state is too large for a checkpoint. The next group could not store the state with
+        // which it must begin, and a change cannot be undone.
         if self.image().encode().bytes() as u64 > FOUNDING_BYTES_MAX {
             return Err(Failure::StateTooLarge);
         }

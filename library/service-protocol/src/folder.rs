@@ -1,9 +1,9 @@
 //! How a member knows that it has never voted in a new group.
 //!
 //! An empty journal may be a lost one, so a replica does not vote until the others have vouched for it. That can take
-//! for ever if a Byzantine member refuses. So each data folder has a random id, and a founding state names the folder
-//! that each member had before the change. A member that still has the named folder has lost nothing since, and so
-//! knows whether it has begun to vote in the group.
+//! for ever if a Byzantine member refuses. So each data folder has a random id, and the state with which a new
+//! membership begins names the folder that each member had before the change. A member that still has the named folder
+//! has lost nothing since, and so knows whether it has begun to vote in the group.
 //!
 //! The replicated state holds each member's last folder id. The id comes with that member's clock readings, and with
 //! the membership change, for which the administrator asks all new members. Members whose folders are named vouch for
@@ -24,18 +24,18 @@ pub struct FolderId(pub [u8; 32]);
 /// The ids of the members' data folders, by the members' keys.
 pub type Folders = BTreeMap<PublicKey, FolderId>;
 
-/// What a data folder stores about itself.
+/// The record that a node keeps in its data folder: the folder's random id, and where the node has begun to vote.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Folder {
     pub id: FolderId,
-    /// The number of the last membership in which this node began to vote without being vouched for. The node must not
-    /// do so twice in one membership.
+    /// The number of the last membership in which this node began to vote at once, without readmission by the other
+    /// members. The node must not do so twice in one membership.
     pub begun: u64,
 }
 
 impl Folder {
-    /// The record of a folder that was just created. The first membership has no founding state that could name the
-    /// folder.
+    /// The record of a data folder that was just created. Setting `begun` to 0 costs nothing: only a change of members
+    /// lets a node vote at once, and none leads to membership 0.
     #[must_use]
     pub const fn new(id: FolderId) -> Self {
         Self { id, begun: 0 }

@@ -17,8 +17,8 @@ pub struct PublicKey(pub [u8; 32]);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Caller(pub [u8; 32]);
 
-/// The recipient of an answer. It includes the client's key, so that nobody can draw another client's answers by naming
-/// its caller.
+/// The recipient of an answer: a per-connection key together with the client's long-term key. With both, no client can
+/// get another client's answers by naming that client's per-connection key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Peer {
     /// The per-connection key that signs the requests.
@@ -27,7 +27,7 @@ pub struct Peer {
     pub client: PublicKey,
 }
 
-/// A client's signed statement that a caller acts for it.
+/// A statement, signed with a client's long-term key, that a per-connection key ([`Caller`]) acts for that client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Introduction {
     /// The client that signed the statement.

@@ -5,28 +5,30 @@ use mod_smart::limits::{STATE_CHUNK_BYTES, STATE_CHUNKS_MAX};
 /// Most bytes of an operation, and of its result.
 pub const OPERATION_BYTES_MAX: usize = 16 << 20;
 
-/// Most operations in one call.
+/// Most operations in one call, the batch that a client sends under one signature.
 pub const CALL_OPERATIONS_MAX: usize = 4096;
 
-/// A call takes no further operation once it has this many bytes. Its execution also pauses once its results have this
-/// many.
+/// A client adds no further operation to a call (its signed batch) once the call has this many bytes. Members stop
+/// executing a call once its results have this many, and the client sends the remaining operations again.
 pub const CALL_BYTES_FULL: usize = 1 << 20;
 
-/// Most bytes of a message: a full call or reply, one more operation or result, and their framing.
+/// Most bytes of a message: a full batch of operations or results, one more operation or result, and their framing.
 pub const MESSAGE_BYTES_MAX: usize = CALL_BYTES_FULL + OPERATION_BYTES_MAX + (64 << 10);
 
-/// Most callers whose last call is remembered. A further caller evicts the one that has been silent longest.
+/// Most connected clients whose last reply the members store. A further client evicts the one that has been silent
+/// longest.
 pub const CALLERS_MAX: usize = 16 << 10;
 
 /// Most connections of clients to a member.
 pub const CONNECTIONS_MAX: usize = 4096;
 
-/// Most callers and members whose sessions the consensus keeps open, so that no caller that stays busy loses its own.
+/// Most sessions of clients and members that the consensus keeps open. There are enough for every connection, so that
+/// no busy client loses its session.
 ///
 /// The number shapes the replicated state, so it must stay as it is even if [`CONNECTIONS_MAX`] changes.
 pub const OPEN_SESSIONS_MAX: usize = 4352;
 
-/// Most bytes of remembered results. The oldest are forgotten first.
+/// Most bytes of the results that members store to answer repeated requests. The oldest are dropped first.
 pub const REMEMBERED_BYTES_MAX: usize = 64 << 20;
 
 /// Most bytes of the queries that wait at a member for a decision.
@@ -41,8 +43,9 @@ pub const NAME_BYTES_MAX: usize = 300;
 /// How many memberships a node remembers, to lead clients from an old one to the newest.
 pub const MEMBERSHIPS_KEPT_MAX: usize = 64;
 
-/// Most bytes of the replicated state at a change of members, which stores it as a checkpoint. The rest of a checkpoint
-/// is left for what the change adds: the reply to its call, and the next membership.
+/// Most bytes of the replicated state at a change of members, which stores it as a checkpoint. The limit is below the
+/// size of a checkpoint, to leave room for what the change adds: the reply to the administrator, and the next
+/// membership.
 ///
 /// The limit decides the result of a change, so all members must use the same value.
 pub(crate) const FOUNDING_BYTES_MAX: u64 = STATE_CHUNKS_MAX as u64 * STATE_CHUNK_BYTES as u64 - CHANGE_BYTES_MAX as u64;

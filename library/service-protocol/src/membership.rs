@@ -152,7 +152,8 @@ impl Membership {
         self.name() == earlier.name() && earlier.number().checked_add(1) == Some(self.number())
     }
 
-    /// The limits of the consensus, with those that all members must share.
+    /// The limits of the consensus: the defaults, with this membership's checkpoint interval and number of open
+    /// instances.
     #[must_use]
     pub fn limits(&self) -> Limits {
         let MembershipBuilder { checkpoint_interval, ordering, .. } = self.terms();
@@ -176,7 +177,7 @@ impl Membership {
             clients: keys(reader)?.into_iter().collect(),
             any_client: reader.bool()?,
             checkpoint_interval: reader.u64()?,
-            // Decoding alone does not validate the settings.
+            // Convert the group settings to their written form and back, because decoding alone does not validate them.
             ordering: WrittenSettings::from(GroupSettings::decode(reader)?).try_into().map_err(|_| INVALID)?,
             members: reader.list(REPLICAS_MAX, 40, member)?,
         };

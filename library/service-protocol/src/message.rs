@@ -16,22 +16,23 @@ use crate::membership::Membership;
 pub enum ToMember {
     /// Begins a connection.
     Hello { caller: Caller },
-    /// Asks for a [`Status`], and for the reply to the call with the number `awaited` if it was executed.
+    /// Asks for a [`Status`], and for the reply to the client's call (batch of operations) with the number `awaited` if
+    /// it was executed.
     Ping { membership: u64, awaited: Option<u64> },
-    /// A sealed request with a [`crate::command::Call`].
+    /// A signed request to be ordered, whose body is a [`crate::command::Call`].
     Request { membership: u64, request: Bytes },
     /// A read that is not ordered.
     Query { membership: u64, id: u64, operation: Bytes },
     /// A question that this member answers alone, without ordering or a quorum.
     Ask { id: u64, question: Bytes },
-    /// Asks for the manifest of the state with which a membership begins.
+    /// Asks for the manifest (size and chunk digests) of the state with which a membership begins.
     FetchManifest { membership: u64 },
     /// Asks for a chunk of the state with which a membership begins.
     FetchChunk { membership: u64, index: u32 },
     /// Asks the member to send replies on this connection only when they are asked for.
     Unsubscribe,
-    /// Asks the member to resume sending every reply, beginning with the reply to the call `awaited`, which may have
-    /// been executed already.
+    /// Asks the member to resume sending every reply, beginning with the reply to the call (batch of operations) with
+    /// the number `awaited`, which may have been executed already.
     Subscribe { awaited: u64 },
 }
 
@@ -40,15 +41,15 @@ pub enum ToMember {
 pub enum ToClient {
     /// Answers a ping. The member also sends its status unasked when the status changes.
     Status(Status),
-    /// The encoded [`crate::outcome::Outcome`] of a call.
+    /// The results of the client's batch of operations with this number, as an encoded [`crate::outcome::Outcome`].
     Reply { number: u64, outcome: Bytes },
-    /// The caller's session has ended in this membership, and the next must have at least the number `lowest`.
+    /// The client's session has ended in this membership, and its next session must have at least the number `lowest`.
     SessionEnded { membership: u64, lowest: SessionId },
     /// Answers a query or a question. Without a `result` the member declines.
     Answer { id: u64, result: Option<Bytes> },
-    /// The manifest that was asked for, if the member has it.
+    /// The size and chunk digests of the state with which a membership begins, if the member has that state.
     Manifest(Option<Manifest>),
-    /// The chunk that was asked for, if the member has it.
+    /// The requested chunk of the state with which a membership begins, if the member has it.
     Chunk(Option<Bytes>),
 }
 
@@ -59,9 +60,9 @@ pub struct Status {
     pub membership: u64,
     /// Whether the member takes requests and queries under that membership.
     pub is_serving: bool,
-    /// How many calls the member has executed.
+    /// How many calls (batches of operations, of all clients) the member has executed.
     pub calls: u64,
-    /// The id of the member's data folder.
+    /// The random id of the member's data folder, which changes when the folder is lost.
     pub folder: FolderId,
     /// The membership that has replaced the one asked about. See also [`Self::NEWEST`].
     pub next: Option<Membership>,
@@ -69,7 +70,8 @@ pub struct Status {
 
 impl Status {
     /// A number that no membership has. A node that is asked about this number names its newest membership as `next`,
-    /// even one that it only has from its file. A node of release 23865a62 names none.
+    /// even one that it only knows from the membership file with which it was started. A node of release 0.2.0 names
+    /// none.
     pub const NEWEST: u64 = u64::MAX;
 }
 

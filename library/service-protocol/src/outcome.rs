@@ -1,4 +1,4 @@
-//! What became of a call and of each of its operations.
+//! What became of a call (a client's signed batch of operations) and of each operation in it.
 
 use bytes::Bytes;
 use mod_smart::codec::{CodecError, Reader, Writer};
@@ -6,13 +6,13 @@ use mod_smart::codec::{CodecError, Reader, Writer};
 use crate::command::read_operation;
 use crate::limits::{CALL_OPERATIONS_MAX, OPERATION_BYTES_MAX};
 
-/// The members' answer to a call. Clients compare the encoded bytes of the members' answers.
+/// The members' answer to a client's batch of operations. Clients compare the encoded bytes of the members' answers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// The results of the call's first operations. The remaining operations were not executed, and go into the next
-    /// call.
+    /// The results of the first operations of the batch. The remaining operations were not executed, and the client
+    /// sends them again in its next batch.
     Results(Vec<Result<Bytes, Failure>>),
-    /// The call may have been executed, in whole or in part, and the members no longer know the results.
+    /// The batch of operations may have been executed, in whole or in part, and the members no longer know the results.
     Forgotten,
 }
 
@@ -86,7 +86,7 @@ impl Outcome {
     }
 }
 
-/// How many bytes of an outcome a result takes at most.
+/// The most bytes that one operation's result takes in an encoded reply.
 pub(crate) fn result_bytes(result: &Result<Bytes, Failure>) -> usize {
     5 + result.as_ref().map_or(0, Bytes::len)
 }

@@ -178,7 +178,8 @@ impl PagedMap {
         if old.as_deref() == value {
             return old;
         }
-        // A huge entry keeps its page to itself. Otherwise each small write beside the entry would copy it.
+        // Start a new page instead of adding a key to the page of a huge entry. Otherwise each small write beside the
+        // entry would copy it.
         if old.is_none() && pages.get(index).is_none_or(|page| page.bytes() > PAGE_BYTES_MAX) {
             index += usize::from(pages.get(index).is_some_and(|page| page.first() < key));
             pages.insert(index, Page::default());

@@ -2,7 +2,7 @@
 //!
 //! A query waits until this member has executed every instance in which it has sent an ACCEPT. A decision takes the
 //! ACCEPTs of a quorum, and a client takes the equal answers of a quorum. The two quorums share a correct member, so
-//! the answer reflects all that was decided before the query began. That is why an ordered call needs only `f + 1`
+//! the answer reflects all that was decided before the query began. That is why an ordered request needs only `f + 1`
 //! equal replies.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -34,7 +34,8 @@ pub struct Server<S> {
     /// has been ahead.
     readings: BTreeMap<PublicKey, u64>,
     waiting: VecDeque<(InstanceId, Query)>,
-    /// The pinned reads, each with the last instance until which it waits for its call.
+    /// The reads that are answered once a certain ordered request of their client is executed, each with the last
+    /// instance until which it waits for that request.
     pinned: Vec<(InstanceId, Query)>,
     /// The total size of the queries in `waiting` and `pinned`.
     waiting_bytes: usize,
@@ -51,7 +52,8 @@ enum Stage {
     Stateless,
 }
 
-/// For how many decisions a pinned read waits for its call.
+/// For how many decisions a pinned read waits for the ordered request after which it must be answered. Then it is
+/// dropped.
 const PINNED_DECISIONS_MAX: u64 = 1024;
 
 /// A read that is not ordered.
@@ -67,8 +69,8 @@ pub struct Query {
     pub operation: Bytes,
 }
 
-/// A message for a client. One decision can release thousands of large messages, so a host should send each as it
-/// comes.
+/// A message for a client. One decision can release thousands of large messages, so the code around the server should
+/// send each as it comes.
 pub type Message = (Peer, ToClient);
 
 pub type Messages = Vec<Message>;
@@ -95,7 +97,7 @@ impl<S: Service> Server<S> {
         self.executor.membership()
     }
 
-    /// How many calls the server's state includes.
+    /// How many calls (batches of operations, of all clients) the server's state includes.
     #[must_use]
     pub const fn calls(&self) -> u64 {
         self.executor.calls()
@@ -118,14 +120,14 @@ impl<S: Service> Server<S> {
         self.executor.storage()
     }
 
-    /// The whole replicated state. A new server's image begins the first membership, and the image after a change
-    /// begins the next.
+    /// The whole replicated state. The first membership begins with the state of a new server, and each later one with
+    /// the state right after the change.
     #[must_use]
     pub fn image(&self) -> Image {
         self.executor.image()
     }
 
-    /// The footprint of the server's state. `None` while the server has no usable state.
+    /// A cheap digest of the server's state, which members compare. `None` while the server has no usable state.
     #[must_use]
     pub fn footprint(&self) -> Option<Footprint> {
         (self.stage == Stage::Current).then(|| self.executor.footprint())
@@ -144,17 +146,17 @@ impl<S: Service> Server<S> {
 
     /// Whether the server takes requests: it has recovered, and a quorum of clock readings was ordered since.
     ///
-    /// The readings of `f + 1` members are too few: the time is then the lowest of them, which a Byzantine member
-    /// chooses.
+    /// The readings of `f + 1` members are too few: the agreed time is then the lowest of them, which a Byzantine
+    /// member chooses.
     #[must_use]
     pub fn is_serving(&self) -> bool {
         self.membership().view().is_quorum(self.clocks)
     }
 
-    /// Continues from an image, unless the image is of an earlier membership.
+    /// Continues from a snapshot of the replicated state, unless the snapshot is of an earlier membership.
     ///
     /// # Errors
-    /// The service cannot read the image's state.
+    /// The service cannot read its part of the snapshot.
     pub fn restore(&mut self, image: Image, messages: &mut impl Extend<Message>) -> Result<(), BadState> {
         if self.needs(&image) {
             let before = self.membership().number();
@@ -172,8 +174,9 @@ impl<S: Service> Server<S> {
         self.stage == Stage::New || (there >= here && !is_same)
     }
 
-    /// Replaces [`Self::restore`] when the storage cannot be filled for the image. The server then skips the following
-    /// decisions, so that its replica goes on to a later state, and serves nobody until a later state is restored.
+    /// Called instead of [`Self::restore`] when the service's on-disk storage cannot be brought up to the snapshot
+    /// `image`. The server then skips the following decisions, so that its replica goes on to a later state, and serves
+    /// nobody until a later state is restored.
     pub fn forgo(&mut self, image: Image, messages: &mut impl Extend<Message>) {
         if self.needs(&image) {
             let before = self.membership().number();
@@ -185,8 +188,8 @@ impl<S: Service> Server<S> {
     /// The last decision that the server has skipped for lack of a state, if it could continue from the state after
     /// that decision.
     ///
-    /// `None` during recovery: a replica saves no checkpoint then, and the storage must not be filled for an unsaved
-    /// checkpoint.
+    /// `None` during recovery: a replica saves no checkpoint then, and the service's on-disk storage must not be
+    /// advanced to an unsaved checkpoint.
     #[must_use]
     pub fn lacks_state_after(&self, membership: u64) -> Option<InstanceId> {
         (self.is_stateless_in(membership) && self.accepted_before.is_some()).then(|| self.executor.delivered())
@@ -195,7 +198,7 @@ impl<S: Service> Server<S> {
     /// Enters `stage` after the state was replaced. `before` is the number of the old state's membership.
     fn enter(&mut self, stage: Stage, before: u64, messages: &mut impl Extend<Message>) {
         self.stage = stage;
-        // Pinned reads are dropped, because the new state may be past their calls.
+        // Drop the reads that wait for an ordered request, because the new state may already be past that request.
         self.waiting_bytes -= self.pinned.drain(..).map(|(_, query)| query.bytes()).sum::<usize>();
         self.advance(before, messages);
     }
@@ -234,7 +237,8 @@ impl<S: Service> Server<S> {
         !self.is_in(membership)
     }
 
-    /// The reply to a call, if it was executed and is its caller's last.
+    /// The stored reply to the call (batch of operations) with this number, if it was executed and is that client's
+    /// last.
     #[must_use]
     pub fn reply(&self, peer: Peer, number: u64) -> Option<ToClient> {
         self.executor.reply(peer, number)
@@ -261,8 +265,8 @@ impl<S: Service> Server<S> {
         }
     }
 
-    /// Keeps a pinned read until its call is executed. A read that comes after its call gets no answer, and its client
-    /// pins it to another call.
+    /// Keeps a pinned read until the ordered request that it names is executed. A read that comes after that gets no
+    /// answer, and its client sends it again with another request.
     fn pin(&mut self, query: Query) {
         if !self.has_executed_call_of(&query) {
             self.waiting_bytes += query.bytes();
@@ -310,8 +314,8 @@ impl<S: Service> Server<S> {
     }
 }
 
-/// The highest instance that a query must wait for at a replica. `None` if the replica has lost its votes with its
-/// disk.
+/// The highest instance that a replica must execute before it answers a query. `None` if the replica has lost its votes
+/// with its disk.
 ///
 /// `sent` is the replica's highest ACCEPT since it started. For a readmitted replica, `delivered` covers the ACCEPTs
 /// that it has forgotten, and those decisions may still be on their way to the service.

@@ -67,8 +67,9 @@ pub trait Service: Send + 'static {
 ///   needs. A copy lacks the results before its checkpoint. If that checkpoint is lost and one of them is needed,
 ///   panic: the member then stops, and its folder must be emptied.
 ///
-/// If the disk is behind a snapshot, the node fills the disk from the other members before [`Service::restore`]. The
-/// node passes on only bytes on which `f + 1` members agree, so equal versions must give equal bytes.
+/// If the disk is behind a snapshot, the node fills the disk with data from the other members before
+/// [`Service::restore`]. The node passes on only bytes on which `f + 1` members agree, so equal versions must give
+/// equal bytes.
 ///
 /// The methods run on the service's thread, between operations. The readers that they return run on another thread,
 /// while later operations are executed. The readers that they are given block, so do not read those inside a future.
@@ -111,7 +112,7 @@ pub trait Storage {
     }
 }
 
-/// The circumstances of an operation, on which all members agree.
+/// The context of an operation, on which all members agree: time, random bytes, sender and position in the order.
 #[derive(Debug)]
 pub struct At<'a> {
     pub(crate) peer: Peer,

@@ -27,8 +27,8 @@ use crate::tally::Tally;
 pub struct Lineage {
     earlier: VecDeque<Membership>,
     newest: Membership,
-    /// Whether the newest membership is known only from the file that the node was started with, and so may never have
-    /// been ordered.
+    /// Whether the newest membership is known only from the membership file that the node was started with, and so may
+    /// never have been ordered.
     is_presumed: bool,
 }
 
@@ -38,15 +38,15 @@ pub struct Lineage {
 pub struct Contradiction(u64);
 
 impl Lineage {
-    /// A lineage that holds only this membership.
+    /// A history of memberships that holds only this one.
     #[must_use]
     pub const fn new(newest: Membership) -> Self {
         Self { earlier: VecDeque::new(), newest, is_presumed: false }
     }
 
-    /// The lineage of a node that has a `stored` lineage and is started with the membership `given`. A newer `given`
-    /// becomes the newest, but may be an operator's mistake. So the node neither stores nor reports that membership
-    /// until the supervisor confirms it.
+    /// The history of memberships for a node that has `stored` on its disk and is started with the membership `given`.
+    /// A newer `given` becomes the newest, but may be an operator's mistake. So the node neither stores nor reports
+    /// that membership until it has evidence that the membership was really ordered.
     ///
     /// # Errors
     /// `given` contradicts the stored lineage.
@@ -62,7 +62,8 @@ impl Lineage {
         Ok(Self { is_presumed, ..lineage })
     }
 
-    /// Marks the newest membership as really ordered. Returns the lineage to store.
+    /// Marks the newest membership as really ordered, and not merely read from a file. Returns the history of
+    /// memberships, to be stored.
     pub(crate) fn confirm(&mut self) -> Self {
         self.is_presumed = false;
         self.clone()
@@ -110,14 +111,14 @@ impl Lineage {
         }
         let next = self.get(membership + 1);
         let is_serving = serving == Some(membership) && next.is_none();
-        // An unconfirmed membership is not reported. Whoever believed a mistaken file would leave a group that still
-        // runs, and nodes would store the mistake.
+        // Do not report a membership that is known only from this node's membership file. If the file is a mistake,
+        // clients would leave a group that still runs, and other nodes would store the mistake.
         let next = next.filter(|next| !self.is_presumed || next.number() < self.newest.number());
         Status { membership, is_serving, calls, folder, next: next.cloned() }
     }
 
-    /// The manifest of the newest membership's founding state, if enough members of the newest or the previous
-    /// membership claim that manifest.
+    /// The manifest (size and chunk digests) of the state with which the newest membership begins, if enough members of
+    /// the newest or the previous membership have sent that same manifest.
     #[must_use]
     pub fn believed_manifest<'a>(&self, claims: &'a [(PublicKey, Manifest)]) -> Option<&'a Manifest> {
         claims.iter().map(|(_, manifest)| manifest).find(|manifest| {
@@ -159,27 +160,29 @@ impl Successor {
         Self { of: membership, claims: Tally::default() }
     }
 
-    /// Notes the status of a member. Returns the next membership once it can be believed.
+    /// Notes the status of a member. Returns the next membership once so many members have named it that one of them is
+    /// correct.
     pub fn on_status(&mut self, member: ReplicaId, status: &Status) -> Option<Membership> {
         let next = status.next.as_ref().filter(|next| next.follows(&self.of))?;
         self.of.view().is_believable(self.claims.add(member, next)).then(|| next.clone())
     }
 
-    /// The members that have named a successor.
+    /// The members that have named the membership that follows theirs.
     pub(crate) fn told(&self) -> Voters {
         self.claims.heard()
     }
 
-    /// Whether so many members know their successor that `f + 1` correct ones do. Until then the old group keeps
-    /// running, so that lagging members can still decide the change.
+    /// Whether so many members have named the next membership that `f + 1` correct ones know it. Until then the old
+    /// group keeps running, so that lagging members can still decide the change.
     pub(crate) fn is_widely_known(&self) -> bool {
         self.of.view().is_all_correct(self.told())
     }
 }
 
-/// Whether a node whose newest membership is `known` would learn of the change to `next`, and find its founding state.
-/// A node that was started with `next` cannot ask the members that leave. So enough of the members that stay must have
-/// answered, and must use `present` or `next`. `answers` are the replies to a ping for [`Status::NEWEST`].
+/// Whether a node whose newest membership is `known` would learn of the change to `next`, and find the state with which
+/// `next` begins. A node that was started with `next` cannot ask the members that leave. So enough of the members that
+/// stay must have answered, and must use `present` or `next`. `answers` are the replies to a ping for
+/// [`Status::NEWEST`].
 #[must_use]
 pub fn can_follow(
     present: &Membership,
@@ -195,7 +198,8 @@ pub fn can_follow(
 }
 
 /// Whether an administrator may ask for `next`, if the members in `running` are up. A change to a group that cannot
-/// begin stops the service. All joining members must be up, because only their answers make their folders known.
+/// begin stops the service. All joining members must be up, because the change must name the ids of their data folders,
+/// which only they can report.
 #[must_use]
 pub fn can_begin(present: &Membership, next: &Membership, running: &Folders) -> bool {
     let is_known = |member: &Member| running.contains_key(&member.key) || present.replica_of(member.key).is_some();
@@ -204,9 +208,9 @@ pub fn can_begin(present: &Membership, next: &Membership, running: &Folders) -> 
 }
 
 /// The ids of the members for which a change to `next` should wait. These members stay, run and do not serve yet, and
-/// with them the next group would have a quorum whose storage needs no filling. Without them the service would halt,
-/// while the present group can go on. `newest` are the replies of the members of `next` to a ping for
-/// [`Status::NEWEST`], and `answers` their replies for the present membership.
+/// with them the next group would have a quorum that need not first copy the service's on-disk storage. Without them
+/// the service would halt, while the present group can go on. `newest` are the replies of the members of `next` to a
+/// ping for [`Status::NEWEST`], and `answers` their replies for the present membership.
 ///
 /// `before` is the previous result for this change. Once a change has waited, only a quorum that serves ends the wait:
 /// a member that falls silent may just be restarting, and without that member the change would be worse than the one
@@ -236,7 +240,8 @@ pub fn awaited(
         } else if member.address == old.address {
             behind.push(member.id);
         } else {
-            // The others send to this member's old address until the change, so it cannot catch up before.
+            // Do not count a member whose address changes. The others send to its old address until the change, so it
+            // cannot catch up before.
             continue;
         }
         able.insert(replica);
@@ -245,15 +250,15 @@ pub fn awaited(
 }
 
 /// The ids of the members that stay but are not `running`, if their absence alone makes the next quorum depend on a
-/// joining member. The service then pauses while that member's storage is filled. That is no reason to refuse the
-/// change, since the absent members may never come back.
+/// joining member. The service then pauses while the joining member copies the service's on-disk storage. That is no
+/// reason to refuse the change, since the absent members may never come back.
 #[must_use]
 pub fn missed(present: &Membership, next: &Membership, running: &Folders) -> Vec<u32> {
     lacking(present, next, |key| running.contains_key(key))
 }
 
-/// The ids of the staying members that fail `is_fit`, if the staying members form a quorum of `next` only with some of
-/// those.
+/// The ids of the members that stay in `next` and fail `is_fit`. Empty unless the staying members form a quorum of
+/// `next` with those members, but not without them.
 fn lacking(present: &Membership, next: &Membership, is_fit: impl Fn(&PublicKey) -> bool) -> Vec<u32> {
     let staying = || next.places().filter(|(_, member)| present.replica_of(member.key).is_some());
     let all: Voters = staying().map(|(replica, _)| replica).collect();
@@ -264,5 +269,6 @@ fn lacking(present: &Membership, next: &Membership, is_fit: impl Fn(&PublicKey) 
     staying().filter(|(replica, _)| !fit.contains(*replica)).map(|(_, member)| member.id).collect()
 }
 
-/// How often a change that waits for the [`awaited`] members asks again.
+/// How often an administrator's client asks the members for their status, while its change of membership waits for the
+/// [`awaited`] members to catch up.
 pub const SURVEY_PAUSE: Duration = Duration::from_secs(1);

@@ -1,7 +1,8 @@
-//! Takes a node from one membership to the next: it stores the founding state, starts a replica, and retires the last.
+//! Takes a node from one membership to the next: it stores the state with which the new membership begins (its founding
+//! state), starts a replica for it, and retires the previous replica.
 //!
-//! Each input returns [`Step`]s. The host performs them in order, and finishes one before it begins the next. The node
-//! may crash between any two.
+//! Each input returns [`Step`]s. The code that does the I/O performs them in order, and finishes one before it begins
+//! the next. The node may crash between any two.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -15,32 +16,36 @@ use crate::membership::{Member, Membership};
 use crate::message::Status;
 use crate::succession::{Lineage, Successor};
 
-/// What the host must do for the supervisor. Every number in a step is a membership number.
+/// An action that the supervisor, which does no I/O, asks the node to perform. Every number in a step is a membership
+/// number.
 #[derive(Debug)]
 pub enum Step {
     /// Give this node's replica in the membership an initial journal with which it votes at once, unless the replica
     /// already has a journal.
     BeginAsNew(Membership),
-    /// Replace the data folder's record of itself.
+    /// Store this record of the data folder: its id, and the last membership in which the node began to vote at once.
     StoreFolder(Folder),
-    /// Store this founding state, and from then on serve it to other nodes.
+    /// Store this state, with which a new membership begins, and from then on serve it to other nodes.
     StoreFounding(Image),
     /// Store these memberships, and from then on report them to clients and other nodes.
     StoreLineage(Lineage),
-    /// Recover this node's replica in the membership. Without a checkpoint, the service begins with the founding state.
+    /// Recover this node's replica in the membership. Without a checkpoint, the service begins with the given initial
+    /// state of the membership.
     Start(Membership, Founding),
     /// Recover the replica of a membership that the service has left, to help lagging members. The node itself does not
     /// need that replica, so this step may fail.
     Assist(Membership),
-    /// Call [`crate::server::Server::on_recovered`].
+    /// Tell the server that this membership's replica has recovered, by calling
+    /// [`crate::server::Server::on_recovered`].
     Serve(u64),
-    /// Restore the service, so that it skips the decisions of earlier groups.
+    /// Restore the service to the state with which the newest membership begins, so that it skips the decisions of
+    /// earlier groups. This is for a node that starts no replica in that membership.
     Restore(Founding),
     /// Stop this node's replica in the membership with this number.
     Stop(u64),
     /// Remove the journals and checkpoints of the memberships before this one.
     RemoveGroupsBefore(u64),
-    /// Remove the founding states of the memberships before this one.
+    /// Remove the stored initial states of the memberships before this one.
     RemoveFoundingsBefore(u64),
 }
 
@@ -57,16 +62,16 @@ pub enum Founding {
 #[derive(Debug)]
 pub struct Found {
     pub lineage: Lineage,
-    /// What the folder stores about itself.
+    /// The data folder's random id, and the last membership in which the node began to vote at once.
     pub folder: Folder,
-    /// The newest intact founding state among those of [`Lineage::last_two`], with its membership's number. The
-    /// founding state of the first membership is the service as it was passed to the node.
+    /// The intact initial state of the newest membership, or else of the one before, with that membership's number. The
+    /// initial state of the first membership is the service as it was passed to the node.
     pub founding: Option<(u64, Founding)>,
     /// Whether the replica of the membership before the newest has stored anything.
     pub has_previous_group: bool,
 }
 
-/// A member lacks its founding state, and no other node can have that state.
+/// A member lacks the state with which its membership begins, and there is no other node to fetch it from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "the state with which membership {0} begins is missing or damaged, and there is no other member to fetch it from"
@@ -79,7 +84,7 @@ pub struct Supervisor {
     me: PublicKey,
     lineage: Lineage,
     folder: Folder,
-    /// The membership whose founding state the node has.
+    /// The number of the membership whose initial state the node has.
     founded: Option<u64>,
     /// The memberships whose replicas run on this node: at most the newest and the one before.
     replicas: BTreeSet<u64>,
@@ -96,10 +101,10 @@ struct Heard {
 }
 
 impl Supervisor {
-    /// Creates the supervisor, and returns the steps that start the replicas for which the folder has a state.
+    /// Creates the supervisor, and returns the steps that start the replicas for which the data folder has a state.
     ///
     /// # Errors
-    /// The node lacks its founding state, and has nobody to fetch it from.
+    /// The node lacks the state with which its membership begins, and has nobody to fetch it from.
     pub fn recover(me: PublicKey, found: Found) -> Result<(Self, Vec<Step>), FoundingStateLost> {
         let Found { lineage, folder, founding, has_previous_group } = found;
         let (newest, previous) = (lineage.newest().clone(), lineage.previous().filter(|_| has_previous_group).cloned());
@@ -129,14 +134,14 @@ impl Supervisor {
         &self.lineage
     }
 
-    /// Whether the host must fetch the founding state of the newest membership from the [helpers](Self::helpers).
+    /// Whether the node must fetch the state with which the newest membership begins from [other nodes](Self::helpers).
     #[must_use]
     pub fn lacks_founding(&self) -> bool {
         let newest = self.lineage.newest();
         newest.replica_of(self.me).is_some() && !self.replicas.contains(&newest.number())
     }
 
-    /// The other nodes that may have the founding state of the newest membership, with their newest addresses.
+    /// The other nodes that may have the state with which the newest membership begins, with their newest addresses.
     #[must_use]
     pub fn helpers(&self) -> Vec<Member> {
         let members = self.lineage.last_two().rev().flat_map(Membership::members);
@@ -144,8 +149,9 @@ impl Supervisor {
         by_key.into_values().cloned().collect()
     }
 
-    /// Which members the host must ask about which membership, every [`INQUIRY_INTERVAL`]. `idle` is the time since the
-    /// replica of the newest membership last delivered, if it has. A group that still decides has no successor.
+    /// Which members the node must ask for their status, and under which membership number, every [`INQUIRY_INTERVAL`].
+    /// `idle` is the time since the replica of the newest membership last delivered, if it has. A group that still
+    /// decides has no successor.
     #[must_use]
     pub fn inquiries(&self, idle: Option<Duration>) -> Vec<(u64, Member)> {
         let Heard { after_newest, after_previous, serving } = &self.heard;
@@ -183,14 +189,16 @@ impl Supervisor {
         let is_known = self.heard.after_previous.as_ref().is_some_and(Successor::is_widely_known);
         if let Some(previous) = self.retiring().filter(|_| is_known && self.has_begun()) {
             self.replicas.remove(&previous);
-            // The newest membership may have been known only from the node's file, and is confirmed by now.
+            // Store the memberships too. The newest may have been known only from the node's membership file, and the
+            // other members have confirmed it by now.
             let lineage = Step::StoreLineage(self.lineage.confirm());
             steps.extend([Step::Stop(previous), lineage, Step::RemoveGroupsBefore(newest)]);
         }
         steps
     }
 
-    /// Handles a new founding state: the service has executed a change, or the newest membership's state was fetched.
+    /// Handles the state with which a new membership begins. Either the service has executed a change of members, or
+    /// the node has fetched that state from others.
     #[must_use]
     pub fn on_founded(&mut self, image: Image) -> Vec<Step> {
         let (next, mut steps) = (image.membership().clone(), Vec::new());
@@ -200,10 +208,12 @@ impl Supervisor {
         }
         if image.folder_of(self.me) == Some(self.folder.id) && self.folder.begun < number {
             self.folder.begun = number;
-            // In this order a crash loses neither the right to vote at once, nor the record that it was used.
+            // Create the journal first, and only then record that in the data folder. In this order a crash loses
+            // neither the right to vote at once, nor the record that this right was used.
             steps.extend([Step::BeginAsNew(next.clone()), Step::StoreFolder(self.folder)]);
         }
-        // Store the state before the lineage, so that this node has the state as soon as it reports the change.
+        // Store the new membership's initial state before the list of memberships, so that this node can serve the
+        // state as soon as it reports the change.
         self.founded = Some(number);
         steps.push(Step::StoreFounding(image.clone()));
         if is_newest {
@@ -216,8 +226,8 @@ impl Supervisor {
         steps
     }
 
-    /// Appends `next` to the lineage as the newest membership, and stops the replicas that are then two memberships
-    /// old.
+    /// Appends `next` to the known memberships as the newest membership, and stops the replicas that are then two
+    /// memberships old.
     fn adopt(&mut self, next: &Membership, steps: &mut Vec<Step>) {
         let kept = self.replicas.split_off(&self.lineage.newest().number());
         steps.extend(std::mem::replace(&mut self.replicas, kept).into_iter().map(Step::Stop));
@@ -226,8 +236,8 @@ impl Supervisor {
         self.store_lineage(steps);
     }
 
-    /// Stores the lineage, and only then removes old groups. Without the stored lineage, a node that has removed a
-    /// group's folder would mistake that group for a new one.
+    /// Stores the list of memberships, and only then removes the folders of old groups. Without the stored list, a node
+    /// that has removed a group's folder would mistake that group for a new one.
     fn store_lineage(&mut self, steps: &mut Vec<Step>) {
         let previous = self.lineage.newest().number().saturating_sub(1);
         steps.extend([Step::StoreLineage(self.lineage.confirm()), Step::RemoveGroupsBefore(previous)]);
@@ -249,15 +259,16 @@ impl Supervisor {
         membership.replica_of(self.me).is_some() && self.replicas.insert(membership.number())
     }
 
-    /// The previous membership, if its replica runs only to help other members. While the founding state is missing,
-    /// that replica may yet reach the change itself.
+    /// The previous membership, if its replica runs only to help other members. `None` while the node lacks the newest
+    /// membership's initial state, because the old replica may yet produce that state by executing the change.
     fn retiring(&self) -> Option<u64> {
         let previous = self.lineage.previous()?.number();
         (self.replicas.contains(&previous) && !self.lacks_founding()).then_some(previous)
     }
 
-    /// Whether a correct member serves under the newest membership. Only then do enough members have the founding
-    /// state: an old member may know of the change only from others, and need the old group to reach that state.
+    /// Whether a correct member serves under the newest membership. Only then do enough members have the state with
+    /// which it begins: an old member may know of the change only from others, and need the old group to reach that
+    /// state.
     fn has_begun(&self) -> bool {
         self.lineage.newest().view().is_believable(self.heard.serving)
     }
@@ -271,8 +282,8 @@ impl Heard {
     }
 }
 
-/// How often the host makes the [inquiries](Supervisor::inquiries).
+/// How often a node asks other members whether the membership has changed: see [`Supervisor::inquiries`].
 pub const INQUIRY_INTERVAL: Duration = Duration::from_millis(400);
 
-/// Members order their clocks twice a second, so a group that decides nothing for this long has stalled or ended.
+/// Members submit a clock reading twice a second, so a group that decides nothing for this long has stalled or ended.
 const STALL: Duration = Duration::from_secs(2);

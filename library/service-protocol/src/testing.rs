@@ -20,7 +20,7 @@ pub struct Circumstances {
 }
 
 impl Circumstances {
-    /// The circumstances of four members and one client, at the start of the year 2030. The seed determines
+    /// A test context with four members and one client, at the start of the year 2030. The seed determines
     /// [`At::random`].
     ///
     /// # Panics
@@ -63,7 +63,7 @@ impl Circumstances {
         self.micros += time.as_micros() as u64;
     }
 
-    /// The circumstances of the next operation.
+    /// Advances to the next operation, and returns its context for [`Service::execute`].
     pub const fn at(&mut self) -> At<'_> {
         self.position += 1;
         At {
@@ -85,10 +85,11 @@ impl Circumstances {
 pub struct Trial<S> {
     make: Box<dyn FnMut(u32) -> S>,
     steady: S,
-    /// The service of member 2. `None` during a restart, so that the new instance can lock its files.
+    /// The service of the simulated member that is restarted now and then. `None` during a restart, so that the new
+    /// instance can lock its files.
     restarting: Option<S>,
     lagging: S,
-    /// Whether member 3 has missed an operation.
+    /// Whether the simulated member that lags has missed an operation since its last checkpoint.
     lags: bool,
     checkpoint: State,
     journal: Vec<Executed>,
@@ -127,7 +128,7 @@ impl<S: Service> Trial<S> {
         Ok(Self { make, steady, restarting, lagging, lags: false, checkpoint, journal: Vec::new(), circumstances })
     }
 
-    /// The circumstances of the next operation, which a test may change.
+    /// The time, sender and membership of the next operation, which a test may change.
     pub const fn circumstances(&mut self) -> &mut Circumstances {
         &mut self.circumstances
     }

@@ -14,8 +14,9 @@ use crate::Proxy;
 
 const CONNECTIONS_MAX: usize = 1000;
 
-/// How many connections are being refused at a time, either beyond [`CONNECTIONS_MAX`] or before the start. Each gets
-/// [`SURPLUS_TIME_MAX`] to send its first message. Further connections wait in the listener's queue.
+/// How many connections may be in the course of being refused, because they exceed [`CONNECTIONS_MAX`] or the proxy has
+/// not started. Each gets [`SURPLUS_TIME_MAX`] to send its first message. Further connections wait in the listener's
+/// queue.
 const SURPLUS_MAX: usize = 100;
 const SURPLUS_TIME_MAX: Duration = Duration::from_secs(5);
 

@@ -17,26 +17,28 @@ pub struct Effects {
     #[prost(message, repeated, tag = "1")]
     pub segments: Vec<Segment>,
     /// Hashes of the rows that the transaction has changed, even to the same values, and of the sequence values that it
-    /// has drawn. Of two concurrent transactions with a common key, only the first commits.
+    /// has drawn. Of two concurrent transactions with a common hash, only the first commits.
     #[prost(fixed64, repeated, tag = "2")]
     pub keys: Vec<u64>,
     /// The tables that no commit since the transaction's snapshot may have written. The proxy takes them from the
-    /// endorsements.
+    /// replicas' endorsements of the transaction.
     #[prost(string, repeated, tag = "3")]
     pub unchanged: Vec<String>,
-    /// The transaction's advisory locks. The proxy takes them from the master's answers.
+    /// The transaction's advisory locks. The proxy takes them from the answers of the master, the replica that ran the
+    /// statements.
     #[prost(message, repeated, tag = "4")]
     pub locks: Vec<HeldLock>,
 }
 
-/// An advisory lock of a transaction. Only the transaction's master granted it, so another master may have granted it
-/// too.
+/// An advisory lock of a transaction. Only the replica that ran the transaction (its master) granted the lock, so
+/// another replica may have granted it to another transaction.
 #[derive(Clone, PartialEq, Message)]
 pub struct HeldLock {
     #[prost(message, required, tag = "1")]
     pub lock: AdvisoryLock,
-    /// The number of commits that the master had seen when it replied, which is after it granted the lock. The snapshot
-    /// would not do, because a waiter's snapshot is older than the holder's commit.
+    /// The number of commits that the granting replica had seen when it replied, which is after it granted the lock.
+    /// Later commits with a conflicting lock abort this transaction. The transaction's snapshot would not do, because a
+    /// transaction that waited for the lock has a snapshot from before the holder's commit.
     #[prost(uint64, tag = "2")]
     pub since: u64,
 }
@@ -52,8 +54,8 @@ pub struct Segment {
     pub statement: Option<Statement>,
 }
 
-/// The rows that a segment removes from one table and adds to it. No row is both old and new. The order of the rows,
-/// and which of them form pairs, is only advice on how to store them.
+/// The rows that a transaction, between two changes of the schema, removes from one table and adds to it. No row is
+/// both old and new. The order of the rows, and which of them form pairs, is only advice on how to store them.
 #[derive(Clone, PartialEq, Message)]
 pub struct Table {
     /// The table's quoted name, with its schema.
@@ -63,7 +65,8 @@ pub struct Table {
     pub old: Vec<Bytes>,
     #[prost(bytes = "bytes", repeated, tag = "3")]
     pub new: Vec<Bytes>,
-    /// How many of the first old rows were updated to the first new ones.
+    /// The first `pairs` rows of `old` were updated to the first `pairs` rows of `new`. This is only advice on how to
+    /// store the rows.
     #[prost(uint64, tag = "4")]
     pub pairs: u64,
     /// The rows that the transaction has removed and written again unchanged, sorted. Those that exist get a new row
@@ -84,7 +87,8 @@ pub struct Sequence {
     pub value: i64,
     #[prost(bool, tag = "3")]
     pub is_called: bool,
-    /// Whether the sequence was set. If not, it was only advanced, and applying this never moves it back.
+    /// Whether the transaction set the sequence to this value. If not, it only advanced the sequence, and applying the
+    /// change never moves the sequence back.
     #[prost(bool, tag = "4")]
     pub is_set: bool,
 }
@@ -107,7 +111,7 @@ pub struct Statement {
 
 /// One change that PostgreSQL has reported while running a transaction.
 pub enum Change {
-    /// An insertion, update or deletion. `step` rises with each statement.
+    /// An insertion, update or deletion. `step` counts the transaction's statements before this one.
     Row {
         table: String,
         old: Option<Bytes>,
@@ -119,7 +123,7 @@ pub enum Change {
         is_drawn: bool,
     },
     Statement(Box<Statement>),
-    /// See [`Effects::unchanged`].
+    /// A table that no commit since the transaction's snapshot may have written: see [`Effects::unchanged`].
     Unchanged(String),
 }
 
@@ -162,11 +166,11 @@ impl Effects {
         self.segments.iter().filter_map(|segment| segment.statement.as_ref())
     }
 
-    /// The keys for certification: first those that no commit since the snapshot may have recorded, then those that
-    /// this commit records.
+    /// The hashes by which write conflicts are detected: first those that no commit since the snapshot may have
+    /// recorded, then those that this commit records.
     ///
-    /// Draws from one sequence do not conflict with each other. Setting the sequence conflicts with any draw, and with
-    /// another setting.
+    /// Taking different values from one SQL sequence is no conflict. Setting the sequence conflicts with taking any
+    /// value, and with another setting.
     pub fn certified_keys(&self) -> (Vec<u64>, Vec<u64>) {
         let (mut checked, mut left) = (self.keys.clone(), self.keys.clone());
         for Sequence { name, is_set, .. } in self.segments.iter().flat_map(|segment| &segment.sequences) {
@@ -180,7 +184,7 @@ impl Effects {
         (checked, left)
     }
 
-    /// The digest and the encoded length of the effects, without the advice on the order of rows.
+    /// The digest and the encoded length of the effects, without the hints on the order of rows.
     pub fn digest(&self) -> (Bytes, u64) {
         let mut canonical = self.clone();
         for table in canonical.segments.iter_mut().flat_map(|segment| &mut segment.tables) {
@@ -194,7 +198,8 @@ impl Effects {
 }
 
 impl HeldLock {
-    /// The certification keys of the locks that conflict with this one. No commit after `since` may have recorded them.
+    /// The conflict-detection hashes of the advisory locks that exclude this one. The transaction commits only if no
+    /// commit after number `since` has recorded one of them.
     pub fn rival_keys(&self) -> [u64; 2] {
         [false, !self.lock.is_shared].map(|is_shared| lock_key(AdvisoryLock { is_shared, ..self.lock }))
     }
@@ -205,8 +210,9 @@ impl Table {
         self.pairs > 0 || !self.order.is_empty()
     }
 
-    /// An equivalent change whose new rows are in the order in which they were written. No replica has endorsed that
-    /// order, so the result is `None` unless `order` names every new row, and none twice.
+    /// An equivalent change whose new rows are in the order in which they were written. The replicas' agreement does
+    /// not cover that order, so it is checked here: the result is `None` unless the field `order` names every new row,
+    /// and none twice.
     pub fn as_written(&self) -> Option<Self> {
         if self.order.is_empty() {
             return None;
@@ -235,18 +241,19 @@ fn key(name: &str, value: &[u8]) -> u64 {
     hash.first_chunk().copied().map_or(0, u64::from_be_bytes)
 }
 
-/// The certification key of an advisory lock. The empty name cannot clash with that of a table or sequence.
+/// The hash by which conflicts over an advisory lock are detected. It is computed with an empty name, so it cannot
+/// clash with the hash for a table or a sequence.
 fn lock_key(lock: AdvisoryLock) -> u64 {
     key("", &lock.encode_to_vec())
 }
 
-/// The changes of one table.
+/// Collects a transaction's row changes in one table, and merges those of the same row.
 #[derive(Default)]
 struct Rows {
     changes: Vec<(Option<Bytes>, Option<Bytes>)>,
     /// For each new row, its indices in `changes`.
     written: HashMap<Bytes, Vec<usize>>,
-    /// The first step that has removed each row, and the first that has written it.
+    /// For each row, the first statement of the transaction that has removed it, and the first that has written it.
     steps: HashMap<Bytes, (Option<u64>, Option<u64>)>,
 }
 
@@ -273,8 +280,9 @@ impl Rows {
         }
         let (pairs, others): (Vec<_>, Vec<_>) =
             self.changes.into_iter().partition(|(old, new)| old.is_some() && new.is_some());
-        // A row that an earlier step has written is the transaction's own, and does not count as touched. Only steps
-        // are compared, because the order within a step differs between replicas.
+        // Find the rows that were removed and written again unchanged. A row that an earlier statement has written is
+        // the transaction's own, and does not count. Only statement numbers are compared, because the order within a
+        // statement differs between replicas.
         let touched = self.steps.into_iter().filter(|(_, (removed, written))| removed.is_some() && removed <= written);
         let mut touched: Vec<Bytes> = touched.map(|(row, _)| row).collect();
         touched.sort_unstable();

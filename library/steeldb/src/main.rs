@@ -34,7 +34,8 @@ const TIMEOUT: Duration = Duration::from_secs(180);
 const WARNING_DELAY: Duration = Duration::from_secs(5);
 const WARNING_PAUSE: Duration = Duration::from_secs(30);
 
-/// A query that no release can decode. Every release gives the same answer, without converting or reading any table.
+/// The query that a starting proxy has ordered, to learn that the group can order. No release can decode it. Every
+/// release gives the same answer, without converting or reading any table.
 const PROBE: &[u8] = &[0xff];
 
 const NO_ORDER: &str = "enough of them answer, but they have ordered nothing for this proxy";
@@ -238,7 +239,8 @@ async fn proxy(
     connections::serve(starting, why_delayed, path.display(), accept, stopped).await
 }
 
-/// Waits until the group has ordered something for this client. Meanwhile `delay` says what the proxy waits for.
+/// Waits until the group has ordered something for this client. Meanwhile `delay` holds a text that says what the proxy
+/// waits for.
 async fn connect(config: ClientConfig, delay: &RefCell<String>) -> Result<Client> {
     let mut warning_due = Instant::now() + WARNING_DELAY;
     let mut tell = move |detail: String| {
@@ -260,7 +262,7 @@ async fn connect(config: ClientConfig, delay: &RefCell<String>) -> Result<Client
         outcome = client.query_in_order(PROBE) => outcome,
         never = telling => never,
     };
-    // Only a timeout is a failure. Any other outcome shows that the group has ordered the probe.
+    // Only a timeout is a failure. Any other outcome shows that the group has ordered the test query.
     if let Err(Error::Timeout(why)) = outcome {
         bail!("see the logs or /healthz of the replicas; {NO_ORDER}: {why}");
     }

@@ -65,7 +65,8 @@ pub async fn change(folder: &Path, added: &[Newcomer], removed: &[u32]) -> Resul
         console::print(format!("{},{},{}\n", member.id, member.address, member.key))?;
     }
     if membership != *group.membership() {
-        // Write a draft and rename it, so that a replica or proxy that starts meanwhile never reads half a file.
+        // Write `membership.toml` under another name and rename it, so that a replica or proxy that starts meanwhile
+        // never reads half a file.
         let (draft, path) = (folder.join("membership.toml.new"), folder.join("membership.toml"));
         let written = write_membership(&draft, &membership).map_err(anyhow::Error::from);
         written
@@ -80,8 +81,8 @@ pub async fn change(folder: &Path, added: &[Newcomer], removed: &[u32]) -> Resul
     Ok(())
 }
 
-/// Whether the group already has the requested members, as when an interrupted command is repeated to write the file. A
-/// removal alone never counts as done, because the member's number could be mistyped.
+/// Whether the group already has the requested members, as when an interrupted command is repeated to write
+/// `membership.toml`. A removal alone never counts as done, because the member's number could be mistyped.
 fn is_done(present: &Membership, added: &[Newcomer], removed: &[u32]) -> bool {
     let members = || present.members().iter();
     let has = |new: &Newcomer| members().any(|it| (it.id, &it.address, it.key) == (new.member, &new.address, new.key));

@@ -1,4 +1,4 @@
-//! What the proxies of release 23865a62 and replicas say to each other, as Protocol Buffers.
+//! What the proxies of release 0.2.0 and replicas say to each other, as Protocol Buffers.
 //!
 //! Replicas still serve these messages. A [`Finish`] makes every replica run the statements and commit on its own
 //! verdict, so the statements must be deterministic. The current [`Proxy`](crate::Proxy) orders their effects instead.
@@ -12,7 +12,7 @@ use sha2::{Digest, Sha256};
 pub struct Operation {
     #[prost(oneof = "Action", tags = "1, 2, 4")]
     pub action: Option<Action>,
-    /// Transactions to end first, unchecked and without effect.
+    /// Transactions to abort before the action. Their answers are not checked, and they commit nothing.
     #[prost(uint64, repeated, tag = "3")]
     pub aborted: Vec<u64>,
     /// Whether to open a few transactions afterwards, for BEGINs that are yet to come.
@@ -23,13 +23,13 @@ pub struct Operation {
 /// The kinds of [`Operation`].
 #[derive(Clone, PartialEq, Oneof)]
 pub enum Action {
-    /// Opens a transaction on the snapshot of this moment.
+    /// Opens a transaction on a snapshot of the database as it is when this operation is executed.
     #[prost(message, tag = "1")]
     Begin(()),
-    /// Checks the answers of a transaction, and ends it.
+    /// Has every replica run a transaction's statements again and compare the answers, and then commits or rolls back.
     #[prost(message, tag = "2")]
     Finish(Finish),
-    /// Replaces the master of this term, unless that has happened.
+    /// Replaces the master (the replica that runs statements) of this term, unless that term has already ended.
     #[prost(uint64, tag = "4")]
     Depose(u64),
 }
@@ -50,7 +50,7 @@ pub struct Finish {
     /// The transaction's statements.
     #[prost(message, repeated, tag = "2")]
     pub script: Vec<Step>,
-    /// The [`Transcript`] of the answers that the client received.
+    /// The hash of the answers that the client received, computed by a [`Transcript`].
     #[prost(bytes = "bytes", tag = "3")]
     pub digest: Bytes,
     /// False for a ROLLBACK, whose answers are checked all the same.
@@ -69,27 +69,29 @@ pub struct Outcome {
     /// After a BEGIN: the number of the transaction.
     #[prost(uint64, tag = "3")]
     pub transaction: u64,
-    /// The member that is master after the operation.
+    /// The id of the member that is master, and so runs statements, after the operation.
     #[prost(uint32, tag = "4")]
     pub master: u32,
-    /// How often the master has been replaced.
+    /// How often the master (the replica that runs statements) has been replaced.
     #[prost(uint64, tag = "5")]
     pub term: u64,
     /// The number of committed transactions that have written.
     #[prost(uint64, tag = "6")]
     pub commits: u64,
-    /// The spare transactions that were opened.
+    /// The transactions that were opened in advance, for BEGINs that are yet to come.
     #[prost(uint64, repeated, tag = "7")]
     pub spares: Vec<u64>,
-    /// After [`Verdict::Checked`]: the number of the check, counted from 1.
+    /// After [`Verdict::Checked`]: the number, counted from 1, under which a [`Question`] gets each replica's verdict
+    /// on the transaction's answers.
     #[prost(uint64, tag = "8")]
     pub check: u64,
 }
 
-/// The query whether a spare transaction is as good as one that begins now. Its result is a `bool`.
+/// Asks whether a transaction that was opened in advance is as good as one that begins now: it is still open, nothing
+/// has committed since, and the master is the same. The result is a `bool`.
 #[derive(Clone, PartialEq, Message)]
 pub struct IsFresh {
-    /// The spare transaction's number, from the [`Outcome`] that opened it.
+    /// The number of the transaction that was opened in advance, from the [`Outcome`] that opened it.
     #[prost(uint64, tag = "1")]
     pub transaction: u64,
     /// The master's term, from the [`Outcome`] that opened the transaction.
@@ -98,7 +100,8 @@ pub struct IsFresh {
 }
 
 impl Outcome {
-    /// The code of a conflict that arose although nothing else has committed, so that another attempt would fail too.
+    /// The SQLSTATE for a commit that the replicas could not apply although nothing else has committed, so that another
+    /// attempt would fail too.
     pub(crate) const NEVER_APPLIES: &str = "0A000";
 
     pub(crate) fn of(verdict: Verdict) -> Self {
@@ -128,7 +131,8 @@ pub enum Verdict {
     Checked = 4,
 }
 
-/// A question to the master, whose reply is an [`Answer`]. A question without a step is a ping.
+/// A request to the master (the replica that runs statements), whose reply is an [`Answer`]. Without a statement it is
+/// a ping.
 #[derive(Clone, PartialEq, Message)]
 pub struct Question {
     /// The transaction's number, from the [`Outcome`] of its BEGIN.
@@ -137,16 +141,17 @@ pub struct Question {
     /// The next statement.
     #[prost(message, optional, tag = "2")]
     pub step: Option<Step>,
-    /// The master first waits until it has seen this many transactions write.
+    /// The replica first waits until it has executed this many commits of writing transactions.
     #[prost(uint64, tag = "3")]
     pub commits: u64,
-    /// If not zero, the question asks any replica for the [`Outcome`] of the check with this number, instead of running
-    /// a step. The reply is empty if the replica has no such outcome.
+    /// If not zero, no statement is run. The question then asks for this replica's verdict on the answers of a
+    /// transaction that committed nothing, by the number in [`Outcome::check`]. The reply is empty if the replica has
+    /// no such verdict.
     #[prost(uint64, tag = "4")]
     pub check: u64,
 }
 
-/// One self-contained statement. No prepared statement or setting outlives a step at a replica.
+/// One self-contained statement. No prepared statement or setting outlives it at a replica.
 #[derive(Clone, PartialEq, Message)]
 pub struct Step {
     /// The statement's text.
@@ -227,8 +232,8 @@ pub struct Failure {
 }
 
 impl Failure {
-    /// The code of an answer that is over the size limit. PostgreSQL itself has seen no error, so it goes on with the
-    /// next statement.
+    /// The SQLSTATE of an answer that is over the size limit. PostgreSQL itself has seen no error, so it goes on with
+    /// the next statement.
     pub(crate) const OVERSIZED: &str = "54S01";
 
     pub(crate) fn new(code: &str, message: impl Into<String>) -> Self {

@@ -26,11 +26,12 @@ use crate::limits::OPEN_MAX;
 /// The database of the clients.
 pub const DATABASE: &str = "steeldb";
 
-/// The database of a group that still runs the protocol of release 23865a62. It is rebuilt at each start.
+/// The database of a group that still runs the protocol of release 0.2.0. It is rebuilt from the checkpoint at each
+/// start.
 pub const FORMER_DATABASE: &str = "steeldb_former";
 
-/// The settings of every cluster. A commit need not wait for the disk, since the replica's journal has it. The other
-/// settings keep replicas alike.
+/// The settings of every replica's PostgreSQL. A commit need not wait for the disk, since the replica's journal has it.
+/// The other settings keep replicas alike.
 const SETTINGS: &str = "
 listen_addresses = ''
 synchronous_commit = off
@@ -78,20 +79,21 @@ const SETUP: [&str; 6] = [
     include_str!("postgres/setup/schema.sql"),
 ];
 
-/// The file that marks a cluster as completely set up, and holds the version of that setup. A cluster of release
-/// 23865a62 has no such file.
+/// The file that marks a cluster as completely set up, and holds the version of that setup. A cluster of release 0.2.0
+/// has no such file.
 const FORMAT_FILE: &str = "data/steeldb-format";
 const FORMAT: &str = "11\n";
 
-/// The file that holds the version at which the tables were found to have commits that the group lacks. It lies inside
-/// the cluster, so that a new cluster starts without it.
+/// The file that holds the log position at which the tables were found to have commits that the group lacks. It lies
+/// inside the cluster, so that a new cluster starts without it.
 pub(crate) const OTHER_COMMITS_FILE: &str = "data/steeldb-other-commits";
 
-/// The file that names the history to which the tables belong. It survives the replacement of the cluster.
+/// The file that identifies the group history (the sequence of commits since the group first began) to which the tables
+/// belong. It lies outside the PostgreSQL cluster, and so survives its replacement.
 const HISTORY_FILE: &str = "history";
 
-/// The extension of the copy of [`HISTORY_FILE`] beside the member's folder. That copy is still there if neither the
-/// member's nor the cluster's folder is mounted.
+/// The file extension of a second copy of [`HISTORY_FILE`], which identifies the group history of the tables. The copy
+/// lies beside the member's data folder, so it is still there if neither that folder nor PostgreSQL's is mounted.
 const NOTE_ENDING: &str = "history";
 
 const BEGUN_ANEW: &str = "this replica has run in another history: the group has begun anew, or its folder \
@@ -116,20 +118,22 @@ pub struct Server {
     programs: PathBuf,
     /// The user who runs PostgreSQL if this process is root, because PostgreSQL refuses to run as root.
     user: Option<User>,
-    /// The locked `folder`, which keeps a second replica from stopping the cluster of a running one.
+    /// The open and locked folder of this server. The lock keeps a second replica from stopping the PostgreSQL of a
+    /// running one.
     lock: File,
     /// The open folder of the running cluster. An operator may move the folder, so its path is not used to stop the
     /// server.
     data: Option<File>,
     /// A shell that stops the server when its standard input closes, which happens when this process ends.
     watcher: Option<Child>,
-    /// The path of the history's copy outside `folder`, and the member's key, which precedes the history in that file
-    /// because the file can outlast its group.
+    /// The path of `member-N.history`, the outside copy of the file that identifies the tables' group history, and the
+    /// member's key. The key is written first in that file, because the file can outlast its group.
     note: Option<(PathBuf, String)>,
     is_dropped: Arc<AtomicBool>,
-    /// Whether the answer to the last probe is overdue.
+    /// Whether PostgreSQL's answer to the last health probe is overdue.
     is_silent: Arc<AtomicBool>,
-    /// Whether the group has the same history as the tables. Set once the group has shown its history.
+    /// Whether the tables come from the same history of commits as the group's state. Set once the replicated state has
+    /// named its history.
     is_same_history: Arc<OnceLock<bool>>,
 }
 
@@ -139,8 +143,8 @@ impl Server {
         Self::start_with(folder, None).await
     }
 
-    /// Starts the cluster that belongs to the member's folder `member`. If that folder is empty, a new cluster starts,
-    /// and any earlier cluster is set aside.
+    /// Starts the PostgreSQL cluster that belongs to the member's data folder `member`. If that folder is empty, a new
+    /// cluster starts, and any earlier cluster is set aside.
     pub async fn start_for(folder: &Path, member: &Path, key: PublicKey) -> Result<Self> {
         Self::start_with(folder, Some((std::path::absolute(member)?, key))).await
     }
@@ -164,7 +168,7 @@ impl Server {
     }
 
     /// Waits until PostgreSQL stops unexpectedly, and probes it meanwhile. Without this, an idle replica would notice
-    /// neither the server's end nor its [silence](Self::silence).
+    /// neither the server's end nor that it [has stopped answering](Self::silence).
     pub fn stopped(&self) -> impl Future<Output = anyhow::Error> + use<> {
         let (socket, log, is_dropped) = (self.socket(), self.folder.join("log"), Arc::clone(&self.is_dropped));
         let is_silent = Arc::clone(&self.is_silent);
@@ -202,8 +206,9 @@ impl Server {
         Arc::clone(&self.is_silent)
     }
 
-    /// Fails if the tables belong to a different history than the group's, and otherwise records `history`. Members
-    /// that have all lost their folders begin a new history, and would serve an empty database as if all were well.
+    /// Fails if the tables come from another history of commits than the group's, which `history` identifies. Otherwise
+    /// records that id. Members that have all lost their folders begin a new history, and would serve an empty database
+    /// as if all were well.
     pub(crate) fn check_history(&self, history: &[u8]) -> Result<()> {
         let path = self.folder.join(HISTORY_FILE);
         match fs::read(&path) {
@@ -216,7 +221,8 @@ impl Server {
             }
             _ => write_atomically(&path, history)?,
         }
-        // Only warn if the copy cannot be written, because the group's folder may be read-only.
+        // Keep a copy of the history's id outside the replica's folders. Only warn if it cannot be written, because the
+        // group's folder may be read-only.
         if let Some((note, key)) = &self.note
             && let content = [key.as_bytes(), history].concat()
             && !fs::read(note).is_ok_and(|noted| noted == content)
@@ -227,9 +233,9 @@ impl Server {
         clusters::end_trial(&self.folder)
     }
 
-    /// Restores the history file from its outside copy if both of the replica's folders are empty, so that the replica
-    /// expects the history in which it last ran. A replica that lacks only its tables does not: its journal names the
-    /// history, and that is how an operator accepts a new history.
+    /// Restores the id of the tables' group history from `member-N.history` if both of the replica's folders are empty,
+    /// so that the replica expects the history in which it last ran. Nothing is restored for a replica that lacks only
+    /// its tables: its journal names the history, and that is how an operator accepts a new history.
     fn recall_history(&self, member: &Path) -> Result<()> {
         let Some((note, key)) = &self.note else { return Ok(()) };
         let path = self.folder.join(HISTORY_FILE);
@@ -243,7 +249,7 @@ impl Server {
         noted.strip_prefix(key.as_bytes()).map_or(Ok(()), |history| write_atomically(&path, history))
     }
 
-    /// Whether the tables are known to belong to a different history than `history`.
+    /// Whether the tables are known to come from another history of commits than the one that `history` identifies.
     pub(crate) fn has_other_history(&self, history: &[u8]) -> bool {
         fs::read(self.folder.join(HISTORY_FILE)).is_ok_and(|known| !known.is_empty() && known != history)
     }
@@ -254,7 +260,7 @@ impl Server {
         write_atomically(&self.folder.join(OTHER_COMMITS_FILE), version.to_string().as_bytes())
     }
 
-    /// The version that [`Self::note_other_commits`] last recorded.
+    /// The log position at which the tables were last found to have commits that the group lacks, if they ever were.
     pub(crate) fn other_commits(&self) -> Result<Option<u64>> {
         let path = self.folder.join(OTHER_COMMITS_FILE);
         let noted = match fs::read_to_string(&path) {
@@ -264,17 +270,17 @@ impl Server {
         noted.parse::<u64>().map(Some).with_context(|| format!("{} is damaged", path.display()))
     }
 
-    /// A health check that reports a problem while the group has not shown the history of the tables. It is meaningful
-    /// only for a replica that keeps up: its group then has no history yet, and the first operation will stop the
-    /// replica.
+    /// A health check that reports a problem while the tables come from some history of commits, and the group's state
+    /// has not named that same history. It is meaningful only for a replica that keeps up: its group has then begun
+    /// anew and executed nothing yet, and the first operation will stop the replica.
     pub fn missing_history(&self) -> impl Fn() -> Option<&'static str> + use<> {
         let has_history = fs::metadata(self.folder.join(HISTORY_FILE)).is_ok_and(|file| file.len() > 0);
         let is_same = Arc::clone(&self.is_same_history);
         move || (has_history && is_same.get() != Some(&true)).then_some(BEGUN_ANEW)
     }
 
-    /// A check that returns the cause and the remedy once the group has shown a different history than that of the
-    /// tables.
+    /// A check that returns the cause and the remedy once the group's state has named another history of commits than
+    /// the one that the tables come from.
     pub fn other_history(&self) -> impl Fn() -> Option<&'static str> + use<> {
         let is_same = Arc::clone(&self.is_same_history);
         move || (is_same.get() == Some(&false)).then_some(BEGUN_ANEW)
@@ -356,7 +362,8 @@ impl Server {
                 left.path().display()
             );
         }
-        // Deleting or emptying the member's folder is how an operator has its tables replaced.
+        // If the member's data folder is empty, set the tables aside and start with new ones. Deleting or emptying that
+        // folder is how an operator has the tables replaced.
         let mut has_cluster = format.is_some();
         if let Some(member) = member.filter(|_| has_cluster)
             && replicated_service::is_empty_folder(member)?
@@ -366,13 +373,14 @@ impl Server {
         }
         if !has_cluster {
             clusters::begin_making(folder)?;
-            // `initdb` outlives a replica that is killed. It inherits the lock as its standard input, so that the next
-            // start waits for it.
+            // `initdb` outlives a replica that is killed. It inherits the lock on the cluster's folder as its standard
+            // input, so that the next start waits for it.
             let arguments = ["--username=owner", "--auth=trust", "--locale=C", "--encoding=UTF8"];
             server.call("initdb", &arguments, server.lock.try_clone()?.into())?;
             clusters::mark_if_on_trial(folder)?;
         }
-        // Each open transaction may hold a snapshot on one connection and run on another.
+        // Allow two PostgreSQL connections for each open transaction, which may hold a snapshot on one and run on
+        // another.
         let connections = 2 * OPEN_MAX + 32;
         let sockets = folder.display().to_string().replace('\'', "''");
         let settings =
@@ -388,9 +396,9 @@ impl Server {
         Ok(server)
     }
 
-    /// Starts the shell that stops the server when this process ends. The shell inherits the lock as its standard
-    /// output, so it cannot stop the server of a later start. It holds `data` as its standard error, and ignores the
-    /// stray signals that a service manager sends to all processes of a replica.
+    /// Starts the shell that stops the server when this process ends. The shell inherits the lock on the server's
+    /// folder as its standard output, so it cannot stop the server of a later start. It holds `data` as its standard
+    /// error, and ignores the stray signals that a service manager sends to all processes of a replica.
     fn watch(&self, data: &File) -> std::io::Result<Child> {
         let mut command = self.command(Path::new("/bin/sh"));
         command.args(["-c", r#"trap '' HUP USR1 USR2; read -r _; exec "$0" stop --silent --wait --mode=immediate"#]);
@@ -494,8 +502,8 @@ const LOCK_FILE: &str = "postmaster.pid";
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// After this many polls without an answer, PostgreSQL counts as silent. That is as long as the library lets a service
-/// lag.
+/// After this many polls without an answer, PostgreSQL counts as silent. That is as long as `replicated-service` lets a
+/// service lag before it reports trouble.
 const POLLS_UNTIL_SILENT: u32 = 5;
 
 /// The state letter of a process in `/proc/PID/stat`, such as `R` or `Z`.

@@ -1,7 +1,7 @@
 //! What proxies and replicas say to each other, as Protocol Buffers.
 //!
 //! An [`Operation`] is ordered, and a [`Request`] goes to one replica. Both are encoded after a zero byte, with which
-//! none of the [`messages`] of release 23865a62 begins.
+//! none of the [`messages`] of release 0.2.0 begins.
 
 mod advisory;
 mod fingerprint;
@@ -22,7 +22,7 @@ pub fn marked(message: &impl Message) -> Bytes {
     bytes.into()
 }
 
-/// Strips the zero byte that marks a message of the current protocol. `None` for a message of release 23865a62.
+/// Strips the leading zero byte that marks a message of the current protocol. `None` for a message of release 0.2.0.
 pub fn unmarked(bytes: &Bytes) -> Option<Bytes> {
     (bytes.first() == Some(&0)).then(|| bytes.slice(1..))
 }
@@ -32,10 +32,11 @@ pub fn unmarked(bytes: &Bytes) -> Option<Bytes> {
 pub struct Operation {
     #[prost(oneof = "Action", tags = "1, 2, 3, 4, 8")]
     pub action: Option<Action>,
-    /// Transactions to abort first, and holders of advisory locks to release.
+    /// Transactions to abort before the action, and the holder numbers of connections whose advisory locks are to be
+    /// released.
     #[prost(uint64, repeated, tag = "5")]
     pub aborted: Vec<u64>,
-    /// Transactions and holders of advisory locks that are still in use, whose leases are renewed.
+    /// The transactions, and the connections with advisory locks, that the proxy still uses. Their leases are renewed.
     #[prost(uint64, repeated, tag = "6")]
     pub renewed: Vec<u64>,
     /// Whether to open a few transactions afterwards, for BEGINs that are yet to come.
@@ -45,21 +46,22 @@ pub struct Operation {
 
 #[derive(Clone, PartialEq, Oneof)]
 pub enum Action {
-    /// Opens a transaction on the snapshot of this moment.
+    /// Opens a transaction on a snapshot of the database as it is when this operation is executed.
     #[prost(message, tag = "1")]
     Begin(()),
-    /// A part of effects that are too long for one operation.
+    /// A part of a transaction's changes that are too long for one operation. Replicas keep it until the last part
+    /// commits.
     #[prost(message, tag = "2")]
     Stage(Part),
     /// The last part of a transaction's [`Effects`](crate::effects::Effects). Commits them unless a conflicting
     /// transaction has committed first.
     #[prost(message, tag = "3")]
     Commit(Part),
-    /// Replaces the master of the given term, unless that term has already ended.
+    /// Replaces the master (the replica that runs statements) of the given term, unless that term has already ended.
     #[prost(uint64, tag = "4")]
     Depose(u64),
-    /// Changes the advisory locks of a connection. The outcome has the holder's number in its field `transaction`, or
-    /// else the code of a [`LockRefusal`].
+    /// Changes the advisory locks of a connection. The outcome has the number that identifies the connection as a lock
+    /// holder in its field `transaction`, or else the code of a [`LockRefusal`].
     #[prost(message, tag = "8")]
     Hold(Holding),
 }
@@ -70,26 +72,27 @@ pub struct Part {
     pub transaction: u64,
     #[prost(bytes = "bytes", tag = "2")]
     pub bytes: Bytes,
-    /// The holder of the connection's advisory locks. The transaction commits only if those locks have not expired.
+    /// The number under which the transaction's connection holds session-level advisory locks, if it has any. The
+    /// transaction commits only if those locks have not expired.
     #[prost(uint64, optional, tag = "3")]
     pub holder: Option<u64>,
 }
 
-/// A request to one replica, outside the order. The replica answers with a [`Reply`].
+/// A request to one replica, which is not ordered. The replica answers with a [`Reply`].
 #[derive(Clone, PartialEq, Message)]
 pub struct Request {
     #[prost(enumeration = "RequestKind", tag = "1")]
     pub kind: i32,
     #[prost(uint64, tag = "2")]
     pub transaction: u64,
-    /// The replica first waits a moment until it has seen this many transactions write.
+    /// The replica first waits a moment for its count of committed writing transactions to reach this number.
     #[prost(uint64, tag = "3")]
     pub commits: u64,
     /// The byte offset of `script` within a script sent by [`RequestKind::Upload`], or the offset at which a
     /// [`RequestKind::Download`] begins.
     #[prost(uint64, tag = "4")]
     pub offset: u64,
-    /// An encoded [`Script`], or its last part if the others were uploaded.
+    /// An encoded [`Script`] of statements to run, or its last part if the others were uploaded.
     #[prost(bytes = "bytes", tag = "5")]
     pub script: Bytes,
 }
@@ -98,24 +101,25 @@ pub struct Request {
 pub enum RequestKind {
     /// Asks for a sign of life.
     Ping = 0,
-    /// Stores a part of a long script at the replica.
+    /// Stores a part of a list of statements that is too long for one request at the replica.
     Upload = 1,
-    /// Runs one step, and returns the first piece of its answer.
+    /// Runs one statement, and returns the first piece of its answer.
     Answer = 2,
     /// Returns the next piece of the current answer.
     More = 3,
-    /// Runs steps that were answered before, returns their fingerprints, and keeps the transaction for further steps.
+    /// Runs a transaction's earlier statements again, returns the hashes of their answers, and keeps the transaction
+    /// open for further statements.
     Resume = 4,
-    /// Runs steps that were answered before, returns their fingerprints, and rolls back.
+    /// Runs a transaction's statements again, returns the hashes of their answers, and rolls back.
     Confirm = 5,
-    /// Runs steps that were answered before, and returns their fingerprints and an [`Endorsement`]. If there are
-    /// effects, the replica keeps them and their locks until the commit.
+    /// Runs a transaction's statements again, and returns the hashes of their answers and an [`Endorsement`] of its
+    /// changes. If there are changes, the replica keeps them and their locks until the commit.
     Endorse = 6,
-    /// Like [`RequestKind::Endorse`], and also returns the first part of the effects.
+    /// Like [`RequestKind::Endorse`], and also returns the first part of the transaction's encoded changes.
     EndorseAndSend = 7,
-    /// Returns a part of the endorsed effects.
+    /// Returns a part of the transaction's encoded changes, which the replica has endorsed before.
     Download = 8,
-    /// Rolls back the replica's run of the transaction, which frees its locks.
+    /// Rolls the transaction back in this replica's PostgreSQL, which frees its locks there.
     Release = 9,
     /// Cancels the statement that runs.
     Cancel = 10,
@@ -123,10 +127,12 @@ pub enum RequestKind {
 
 #[derive(Clone, PartialEq, Message)]
 pub struct Script {
-    /// How many steps the replica must already have run. If 0, the replica begins the transaction anew.
+    /// How many of the transaction's statements the replica must already have run. If 0, the replica begins the
+    /// transaction anew.
     #[prost(uint64, tag = "1")]
     pub done: u64,
-    /// The session with which the transaction begins. Set only if `done` is 0.
+    /// The connection's settings and sequence values with which the transaction begins. Set only if the replica begins
+    /// the transaction anew (`done` is 0).
     #[prost(message, optional, tag = "2")]
     pub session: Option<Session>,
     #[prost(message, repeated, tag = "3")]
@@ -156,7 +162,7 @@ pub struct Session {
 pub struct Step {
     #[prost(message, required, tag = "1")]
     pub statement: messages::Step,
-    /// The step's position in the transaction, from 0.
+    /// The statement's position in the transaction, from 0.
     #[prost(uint64, tag = "2")]
     pub number: u64,
     /// The data of COPY FROM.
@@ -168,15 +174,18 @@ pub struct Step {
     /// Whether the replica gives rows a total order where the statement leaves a choice.
     #[prost(bool, tag = "5")]
     pub breaks_ties: bool,
-    /// Whether object identifiers are translated.
+    /// Whether the statement reads PostgreSQL's catalogs, so that object identifiers must be translated between the
+    /// replica's own and those that clients see.
     #[prost(bool, tag = "6")]
     pub reads_catalogs: bool,
     #[prost(enumeration = "Rows", tag = "7")]
     pub rows: i32,
-    /// The key of the step's [`Fingerprint`]. No replica learns the key before the step is answered.
+    /// The random key for the hash ([`Fingerprint`]) of the statement's answer. No replica learns the key before the
+    /// statement is answered, so none can forge rows with the same hash.
     #[prost(bytes = "bytes", tag = "8")]
     pub key: Bytes,
-    /// The values that the master has drawn from sequences.
+    /// The values that the statement took from SQL sequences at the replica that first ran it. Replicas that run it
+    /// again use the same values.
     #[prost(sint64, repeated, tag = "9")]
     pub draws: Vec<i64>,
 }
@@ -188,7 +197,7 @@ pub enum Rows {
     Sequence = 1,
     /// The first row is a heading, and the others are a multiset.
     Headed = 2,
-    /// The rows are not compared, because they describe the master's own database, as a query plan does.
+    /// The rows are not compared, because they describe the answering replica's own database, as a query plan does.
     Nothing = 3,
 }
 
@@ -196,32 +205,34 @@ pub enum Rows {
 pub struct Reply {
     #[prost(enumeration = "Status", tag = "1")]
     pub status: i32,
-    /// How many transactions the replica has seen write.
+    /// How many commits of writing transactions the replica has executed.
     #[prost(uint64, tag = "2")]
     pub commits: u64,
     #[prost(message, optional, tag = "3")]
     pub answer: Option<Answer>,
     #[prost(bytes = "bytes", repeated, tag = "4")]
     pub fingerprints: Vec<Bytes>,
-    /// The steps whose answers may be due to a commit since the snapshot, as indices into `fingerprints`.
+    /// The statements whose errors may be due to timing, or to a commit since the transaction's snapshot, and so may
+    /// rightly differ between replicas. They are given as indices into `fingerprints`.
     #[prost(uint32, repeated, tag = "5")]
     pub outdated: Vec<u32>,
     #[prost(message, optional, tag = "6")]
     pub endorsement: Option<Endorsement>,
-    /// A part of the encoded effects. A part shorter than a full one is the last.
+    /// A part of the transaction's encoded changes. A part shorter than `PART_BYTES` is the last.
     #[prost(bytes = "bytes", tag = "7")]
     pub effects: Bytes,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Enumeration)]
 pub enum Status {
-    /// The replica lags, or the request is malformed. An empty reply, such as one of release 23865a62, decodes as this
+    /// The replica lags, or the request is malformed. An empty reply, such as one of release 0.2.0, decodes as this
     /// too.
     Unfit = 0,
     Done = 1,
-    /// The replica had to roll back its run of the transaction. The proxy can have the run begin anew.
+    /// The replica had to roll the transaction back in its PostgreSQL. The proxy can have it run the statements again.
     Lost = 2,
-    /// The replica lacks the snapshot, because it started later, or lacks the memory.
+    /// The replica cannot run the transaction: it started after the transaction's snapshot was taken, or lacks the
+    /// memory.
     Unable = 3,
     /// The transaction has ended.
     Closed = 4,
@@ -235,7 +246,7 @@ impl From<Status> for Reply {
     }
 }
 
-/// A piece of what PostgreSQL said to a step.
+/// A piece of PostgreSQL's answer to one statement. A long answer is sent in several pieces.
 #[derive(Clone, PartialEq, Message)]
 pub struct Answer {
     /// The bodies of ParameterDescription, RowDescription and CopyOutResponse.
@@ -264,13 +275,14 @@ pub struct Answer {
     pub notices: Vec<Report>,
     #[prost(sint64, repeated, tag = "10")]
     pub draws: Vec<i64>,
-    /// Whether the transaction seems to have effects.
+    /// Whether the transaction seems to have changed anything so far. If so, the proxy asks a quorum at once to endorse
+    /// the commit.
     #[prost(bool, tag = "11")]
     pub has_written: bool,
     /// In the last piece: the settings that PostgreSQL reports to drivers, as far as the transaction has changed them.
     #[prost(btree_map = "string, string", tag = "12")]
     pub settings: std::collections::BTreeMap<String, String>,
-    /// The transaction-level advisory locks that the step has requested. They are not compared between replicas.
+    /// The transaction-level advisory locks that the statement has requested. They are not compared between replicas.
     #[prost(message, repeated, tag = "13")]
     pub locks: Vec<AdvisoryLock>,
 }
@@ -299,26 +311,29 @@ impl Answer {
     }
 }
 
-/// How a transaction would end at one replica.
+/// One replica's result of running a transaction up to its commit: the digest of its changes, or an error. The proxy
+/// orders the changes once a quorum's endorsements agree.
 #[derive(Clone, PartialEq, Message)]
 pub struct Endorsement {
     /// The error if a deferred constraint is violated or a limit is exceeded.
     #[prost(message, optional, tag = "1")]
     pub error: Option<Report>,
-    /// The digest of the effects. Empty if there are none.
+    /// The digest of the transaction's changes. Empty if there are none.
     #[prost(bytes = "bytes", tag = "2")]
     pub effects: Bytes,
-    /// The hashes of what changes of the schema have computed for rows.
+    /// The hashes of the values that the transaction's schema changes have computed for existing rows. Replicas must
+    /// agree on them, because each runs those statements itself at the commit.
     #[prost(string, tag = "3")]
     pub computed: String,
-    /// The settings that outlast the transaction, and the last values that it has drawn from sequences.
+    /// The settings that outlast the transaction, and the last values that it has taken from SQL sequences.
     #[prost(message, required, tag = "4")]
     pub session: Session,
-    /// The encoded length of the effects without their advice. The proxy downloads at most twice this from any replica.
+    /// The encoded length of the transaction's changes, without the hints on the order of rows. The proxy downloads at
+    /// most twice this from any replica.
     #[prost(uint64, tag = "5")]
     pub bytes: u64,
-    /// The tables that `postgres/setup/reads.sql` has reported, which no concurrent commit may have written. They are
-    /// not compared between endorsements.
+    /// The tables that no concurrent commit may have written if this transaction is to commit, as
+    /// `postgres/setup/reads.sql` reports them. They need not be equal in agreeing endorsements.
     #[prost(string, repeated, tag = "6")]
     pub unchanged: Vec<String>,
 }

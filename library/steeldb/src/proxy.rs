@@ -36,8 +36,9 @@ impl Proxy {
     /// Starts a proxy for the group of `client`. The client's own timeout must exceed the 60 seconds that a statement
     /// may take.
     ///
-    /// The proxy replaces a master that is silent for longer than `timeout`. At its start it waits up to `timeout` for
-    /// all members to serve, so that no master is replaced for starting last. It aborts a transaction after four hours.
+    /// The proxy replaces a master (the replica that runs its statements) that is silent for longer than `timeout`. At
+    /// its start it waits up to `timeout` for all members to serve, so that no master is replaced for starting last. It
+    /// aborts a transaction after four hours.
     pub async fn start(client: Client, timeout: Duration, masters: Masters) -> Self {
         Self::start_limited(client, timeout, masters, Self::TRANSACTION_TIMEOUT).await
     }

@@ -46,20 +46,20 @@ use crate::protocol::{Operation, unmarked};
 /// cause.
 pub struct Replica {
     master: Master,
-    /// In a mutex because `Service::snapshot` has only `&self`, and must write to the disk.
+    /// The replica's state. It is in a mutex because `Service::snapshot` has only `&self`, and must write to the disk.
     inner: Mutex<Inner>,
 }
 
 struct Inner {
     core: Core,
-    /// Drives the connections on the service's own thread.
+    /// Drives the connections to PostgreSQL on the service's own thread.
     runtime: Blocking,
 }
 
 struct Core {
     master: Master,
     stage: Stage,
-    /// Opened on the service's thread when first needed.
+    /// The connection that applies commits to the tables. It is opened on the service's thread when first needed.
     database: Option<Database>,
     server: Server,
     diagnosis: Diagnosis,
@@ -86,7 +86,8 @@ impl Replica {
         Ok(Self { master, inner: Mutex::new(Inner { core, runtime: Blocking::new()? }) })
     }
 
-    /// The handler of direct requests, which the same node needs for `NodeConfig::direct`.
+    /// The handler of the requests that proxies send to this replica alone. Pass it to `NodeConfig::direct` of the same
+    /// node.
     pub fn master(&self) -> Master {
         self.master.clone()
     }
@@ -98,7 +99,8 @@ impl Replica {
         move || diagnosis.is_unfit()
     }
 
-    /// A health check that reports a problem while the tables have commits that the order has not reached.
+    /// A health check that reports a problem while the tables have commits that the ordered operations executed so far
+    /// have not produced.
     pub fn unordered_commits(&self) -> impl Fn() -> Option<&'static str> + use<> {
         let diagnosis = self.inner().core.diagnosis.clone();
         move || diagnosis.trouble()
@@ -168,8 +170,8 @@ impl Service for Replica {
         Some(inner)
     }
 
-    /// The stamp of the last log entry. It differs from the other members' as soon as this replica alone has refused a
-    /// commit.
+    /// The hash chain over all entries of the commit log, up to the last. It differs from the other members' as soon as
+    /// this replica alone has refused a commit.
     fn state_stamp(&self) -> Bytes {
         match &self.inner().core.stage {
             Stage::Current(engine) => engine.books.stamp.clone(),
@@ -217,13 +219,13 @@ impl Core {
         Ok(outcome)
     }
 
-    /// Converts the group from release 23865a62, moving that release's tables, if any, into the current database.
+    /// Converts the group from release 0.2.0, moving that release's tables, if any, into the current database.
     async fn leave_former(&mut self, at: &At<'_>) -> Result<()> {
         let (socket, entry) = (self.server.socket(), Books::default().next_entry(at, Bytes::new(), Bytes::new()));
         let database = open(&mut self.database, &self.server).await?;
         let is_done = database.version >= at.position();
-        // Refuse tables that have commits already. Replaying a journal from before the conversion would replace them,
-        // and lose all later commits.
+        // Refuse to convert if the current database already has commits. Replaying a journal from before the conversion
+        // from release 0.2.0 would replace its tables, and lose all later commits.
         ensure!(is_done || database.version == 0, Unfit::Foreign);
         let mut register = Register::default();
         match std::mem::replace(&mut self.stage, Stage::Initial) {
@@ -302,7 +304,7 @@ impl Inner {
         filled.inspect_err(|error| core.note(error)).map_err(|error| io::Error::other(format!("{error:#}")))
     }
 
-    /// The entry at this position, without its effects.
+    /// The entry of the commit log at this position, without the transaction's changes.
     fn recall(&mut self, position: u64) -> io::Result<Option<Entry>> {
         let Some(database) = &mut self.core.database else { return Ok(None) };
         self.runtime.run(database.recall(position)).map_err(io::Error::other)
@@ -314,8 +316,8 @@ impl Storage for Inner {
         self.core.database.as_ref().map_or(0, |database| database.version)
     }
 
-    /// Returns 0 for a state of another history, so that no state transfer overwrites the tables before that state is
-    /// refused.
+    /// The log position that a snapshot needs. Returns 0 for a state from another history of commits than the tables',
+    /// so that no state transfer overwrites the tables before that state is refused.
     fn version_of(&self, snapshot: &State) -> u64 {
         let books = Books::read(snapshot).ok().flatten();
         books.filter(|books| !self.core.server.has_other_history(&books.history)).map_or(0, |books| books.stored)
@@ -331,8 +333,9 @@ impl Storage for Inner {
     fn replace(&mut self, copy: &mut dyn Read) -> io::Result<()> {
         let noted = self.core.server.other_commits();
         self.fill(|runtime, transactions, database| {
-            // Refuse the copy if the tables were found to have commits that it lacks. The finding lapses once the
-            // tables have taken a further commit of the group, which shows that they fit.
+            // Refuse the other members' copy if this replica's tables were once found to have commits that the group
+            // lacks. That finding no longer counts once the tables have taken a further commit of the group, which
+            // shows that they fit.
             let noted = noted?;
             ensure!(noted.is_none_or(|version| database.version > version), Unfit::Noted);
             let socket = transactions.runs.socket();
@@ -353,12 +356,13 @@ impl Storage for Inner {
         let Some(database) = self.core.database.as_mut().filter(|database| has_base || from > database.pruned) else {
             return Ok(None);
         };
-        // The other member's last entry was never ordered. Empty changes tell it so, whereas a copy would replace its
-        // tables.
+        // The asking member's last log entry is not in this member's log, so it was never ordered. An empty list of
+        // changes tells it so, whereas a full copy would replace its tables.
         if !has_base {
             return Ok(Some(Box::new(Export::changes(&socket, from, from).map_err(io::Error::other)?)));
         }
-        // Check only the first entry, since entries without effects occur only at the beginning of a log.
+        // Offer the log only if its entries have their transactions' changes. Checking the first is enough, since
+        // entries without changes come from a copy, and so occur only at the beginning of a log.
         let first =
             format!("SELECT effects IS NULL FROM steeldb.log WHERE position > {from} ORDER BY position LIMIT 1");
         if self.runtime.run(database.connection.run(&first)).map_err(io::Error::other)? != ["f"] {
@@ -369,8 +373,8 @@ impl Storage for Inner {
 
     fn apply(&mut self, changes: &mut dyn Read) -> io::Result<()> {
         self.fill(|runtime, transactions, database| {
-            // `f + 1` members have sent these same bytes, so a faulty member cannot make this replica refuse its good
-            // tables.
+            // Check that the received log entries build on this replica's last entry. `f + 1` members have sent these
+            // same bytes, so a faulty member cannot make this replica refuse its good tables.
             let last = runtime.run(database.recall(database.version))?;
             let Record::Entry(base) = read_record(changes)? else { bail!(Unfit::OtherCommits) };
             ensure!(last.is_some_and(|last| last.stamp == base.stamp), Unfit::OtherCommits);

@@ -49,7 +49,7 @@ pub enum Kind {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scope {
     Schema,
-    /// CREATE TABLE AS. Its rows are committed as rows.
+    /// CREATE TABLE AS. The statement is committed WITH NO DATA, and its rows are committed like inserted rows.
     TableAs,
     Truncate,
     Analyze,
@@ -150,7 +150,8 @@ fn is_relative_time(token: Token) -> bool {
     let is_time = |word| is_among(word, &["now", "today", "tomorrow", "yesterday"]);
     let is_usual =
         |word| is_time(word) || is_among(word, &["infinity", "epoch", "allballs", "am", "pm", "z", "utc", "gmt"]);
-    // The name of a zone has up to four words, as in America/North_Dakota/Center.
+    // A literal with a time of day may also name a time zone, which has up to four words, as in
+    // `America/North_Dakota/Center`.
     let has_hour = token.text.as_bytes().windows(3).any(|it| matches!(it, [b'0'..=b'9', b':', b'0'..=b'9']));
     let others_max = if has_hour { 4 } else { 0 };
     token.text.starts_with('\'') && words().any(is_time) && words().filter(|word| !is_usual(word)).count() <= others_max
@@ -205,8 +206,8 @@ fn fits_parser(sql: &str) -> bool {
     }
     let mut follows_literal = false;
     Tokens::new(sql).enumerate().all(|(count, token)| {
-        // The parser may read a continued string as a separate one without escapes, and find tokens where this lexer
-        // counts none.
+        // Keep a literal with a backslash that follows another literal away from the parser. The parser may read a
+        // continued string as a separate one without escapes, and find tokens where this lexer counts none.
         let is_doubtful = follows_literal && token.text.contains('\\');
         follows_literal = token.class == Class::Literal;
         count < TOKENS_MAX && !is_doubtful
@@ -270,7 +271,7 @@ pub fn writer_column(sql: &str) -> Option<&'static str> {
     let (mut is_used, mut is_defined) = ([false; COLUMNS.len()], [false; COLUMNS.len()]);
     let (mut is_returned, mut is_label, mut before_as) = (false, false, None);
     for token in Tokens::new(sql) {
-        // Within quotes the case counts.
+        // A quoted name must match the system column exactly, because case counts within quotes.
         let names = |column: &str| token.is(column) || (token.class == Class::QuotedName && token.unquoted() == column);
         let named = COLUMNS.into_iter().position(names);
         if let Some(index) = named {

@@ -25,7 +25,7 @@ pub fn take(input: &mut BytesMut, bytes_max: usize) -> io::Result<Option<Frame>>
     Ok(Some(Frame { kind, body: input.split_to(length - 4).freeze() }))
 }
 
-/// Makes space for the next read.
+/// Makes space in the input buffer for the next read from the socket.
 pub fn reserve(input: &mut BytesMut) {
     if input.capacity() - input.len() < 4096 {
         input.reserve(32 << 10);

@@ -1,7 +1,8 @@
 //! Runs the client's protocol over links to all members.
 //!
 //! Callers and links hand their inputs to the protocol under a lock, so no queue lies between them. One task polls the
-//! protocol and performs its outputs. All operations that have gathered by the time that task runs go into one call.
+//! protocol and performs its outputs. All operations that have gathered by the time that task runs go into one signed
+//! request.
 
 use std::collections::BTreeMap;
 use std::panic::AssertUnwindSafe;
@@ -44,8 +45,8 @@ pub(super) struct Driver {
     has_input: Notify,
     /// The bytes of operations that may be in flight.
     quota: Arc<Semaphore>,
-    /// Operations that wait for quota hold the write lock, in turn and until they have begun, so that none overtakes
-    /// another.
+    /// Keeps operations in order while the byte quota is used up. A waiting operation holds the write lock until it has
+    /// begun, so that no later one overtakes it.
     queue: RwLock<()>,
     served: watch::Sender<(Membership, Voters)>,
 }
@@ -62,12 +63,13 @@ struct Inner {
 #[derive(Debug)]
 struct Waiter {
     result: oneshot::Sender<Result<Bytes, Error>>,
-    /// For a direct question, the member that was asked.
+    /// For a question to a single member (see `Client::ask`), the member that was asked.
     asked: Option<ReplicaId>,
     _permit: OwnedSemaphorePermit,
 }
 
-/// A guard that forgets a direct question when its caller gives up, because the member may never answer.
+/// A guard that forgets a question to a single member when the asking future is dropped, because the member may never
+/// answer.
 struct QuestionGuard<'a>(&'a Driver, Ticket);
 
 impl Drop for QuestionGuard<'_> {
@@ -106,7 +108,8 @@ impl Driver {
         if bytes > OPERATION_BYTES_MAX {
             return Err(Failure::OperationTooLarge.into());
         }
-        // Bypasses tokio's cooperative budget, which could let a later operation overtake this one.
+        // Reserve the byte quota outside tokio's cooperative budget. A forced yield here could let a later operation
+        // overtake this one.
         let (permit, turn) = tokio::task::unconstrained(self.reserve((bytes + OVERHEAD_BYTES) as u32)).await?;
         let (result, receiver) = oneshot::channel();
         let _asking = self.begin(work, Waiter { result, asked: None, _permit: permit })?;
@@ -169,12 +172,14 @@ impl Driver {
             if let Some(membership) = moved {
                 _links = self.dial_all(&membership);
             }
-            // A timer that is too early costs one more poll, and resetting it for each call would cost more.
+            // Reset the timer only if it has fired or would fire too late. A timer that is too early costs one more
+            // poll, and resetting it for each request would cost more.
             if sleep.is_elapsed() || deadline < sleep.deadline() {
                 sleep.as_mut().reset(deadline);
             }
             tokio::select! {
-                // Lets the callers that were just woken add their next operations.
+                // Yield, so that the tasks that just got their results can add their next operations to the same
+                // request.
                 () = self.has_input.notified() => tokio::task::yield_now().await,
                 () = &mut sleep => {}
             }
@@ -218,7 +223,8 @@ impl Driver {
         let mut pause = REDIAL_MIN;
         loop {
             let began = Instant::now();
-            // A panic must not cost the client this member for good.
+            // Catch a panic in the connection's code and dial again, so that the client does not lose this member for
+            // good.
             let link = AssertUnwindSafe(Box::pin(self.run_link(membership, replica, &member))).catch_unwind();
             let Err(why) = link.await.unwrap_or_else(|_| Err(anyhow::anyhow!("the link to it has panicked")));
             self.input(membership, |inner| {
@@ -276,7 +282,7 @@ impl Driver {
 }
 
 impl Inner {
-    /// Returns whether the frame was queued. The protocol resends what is lost.
+    /// Queues a frame for a member, and returns whether that succeeded. The protocol resends what is lost.
     fn send(&self, member: ReplicaId, frame: Bytes) -> bool {
         matches!(self.links.get(&member), Some(Ok(outbox)) if outbox.push(frame).is_ok())
     }

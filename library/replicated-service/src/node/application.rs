@@ -1,4 +1,5 @@
-//! What the host of a replica needs of the service: the application, a validator, and the path to the clients.
+//! Connects the service to `replica-host`: the application that executes decisions, the validator of requests, and the
+//! path of answers to the clients.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -51,12 +52,13 @@ pub(super) struct Hosted {
 }
 
 impl Hosted {
-    /// Restores the service from a checkpoint, whose pieces become the service's pages. See [`Job::Restore`].
+    /// Restores the service from a checkpoint, whose pieces become the service's pages. `saving` tracks when the
+    /// checkpoint is saved, and is `None` if it is on the disk already.
     pub(super) fn load(&mut self, pieces: Vec<Bytes>, saving: Option<CheckpointSaves>) -> Result<(), Fault> {
         let image = Image::decode(pieces).map_err(|cause| Error::node(format_args!("checkpoint: {cause}")))?;
         self.go_on_from(image, saving);
-        // The state may already include this member's pending clock reading, and the others need a new one to begin
-        // serving.
+        // Submit a new clock reading soon. The restored state may already include this member's pending reading, which
+        // this node then never sees decided, and the others need a new one to begin serving.
         self.reading_due = self.reading_due.min(Instant::now() + READING_INTERVAL);
         Ok(())
     }
@@ -80,7 +82,8 @@ impl Application for Hosted {
         self.snapshot = None;
         self.saved.on_decision();
         self.execution.deliver(number, decision).await?;
-        // Take the snapshot now, because the host asks for it in a method that cannot wait for the execution thread.
+        // Take the snapshot now, because `replica-host` asks for it in a method that cannot wait for the execution
+        // thread.
         if instance.0.is_multiple_of(self.membership.limits().checkpoint_interval) {
             let saved = self.saved.clone();
             let image = self.execution.ask(|answer| Job::Checkpoint { membership: number, saved, answer }).await?;
@@ -169,5 +172,6 @@ impl Clients for Answers {
 /// The pause between the execution of a member's reading of its clock and the next reading.
 const READING_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The pause after a reading that is not ordered, so that readings do not pile up in a group without a quorum.
+/// The pause before a member submits another clock reading if its last one has not been ordered, so that readings do
+/// not pile up in a group without a quorum.
 const UNORDERED_READING_PAUSE: Duration = Duration::from_secs(10);

@@ -1,7 +1,7 @@
 //! The health that the other members report of themselves. Only a node's status depends on these reports.
 //!
-//! Decisions show that a quorum votes, but not that it executes: a replica keeps voting while its service is filled,
-//! waits for a later state, hangs, or has a different state from the rest.
+//! Decisions show that a quorum votes, but not that it executes: a replica keeps voting while its service copies its
+//! on-disk storage from the others, waits for a later state, hangs, or has a different state from the rest.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -15,7 +15,7 @@ use service_protocol::membership::Membership;
 use tokio::time::Instant;
 
 /// After this time a decision or a health report counts as late. A group decides several times a second even when it is
-/// idle, and its members are asked twice a second.
+/// idle, and each member is asked for its health twice a second.
 pub(super) const LATE: Duration = Duration::from_secs(5);
 
 /// A member's report of its own health.
@@ -57,16 +57,18 @@ impl HealthReport {
     }
 }
 
-/// The ways in which the group has too few healthy members, going by the members' reports.
+/// The ways in which the group has too few healthy members, according to the members' health reports.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Shortages {
-    /// No quorum is known to keep up.
+    /// Too few members report that their services keep up with the decisions to form a quorum.
     pub(super) services: bool,
     /// So many members wait to be readmitted that the rest are no quorum, even counting those that do not answer.
     pub(super) voters: bool,
-    /// So many members are being filled that the rest are too few to be trusted as sources.
+    /// So many members are copying their on-disk storage from others that the rest are too few to be trusted as
+    /// sources.
     pub(super) sources: bool,
-    /// So many members lack the founding state that the rest are too few to be trusted as its sources.
+    /// So many members lack the state with which the membership begins that the rest are too few to be trusted as its
+    /// sources.
     pub(super) founders: bool,
     /// No quorum answers the health questions at all, although the members have had enough time.
     pub(super) answers: bool,
@@ -93,9 +95,9 @@ pub(super) struct HealthReports(Mutex<Poll>);
 
 #[derive(Default)]
 struct Poll {
-    /// When this node began to ask the members of the newest membership.
+    /// When this node began to ask the members of the newest membership for their health.
     began: Option<Instant>,
-    /// The last answer of each other member.
+    /// The last health report of each other member.
     answers: BTreeMap<PublicKey, Answer>,
     occupant: Occupant,
 }
@@ -104,7 +106,8 @@ struct Poll {
 struct Answer {
     at: Instant,
     health: HealthReport,
-    /// Whether the member's footprint equalled this node's. `None` unless both had a footprint for the same decision.
+    /// Whether the member's digest of its state equalled this node's. `None` unless both had a digest for the same
+    /// decision.
     is_alike: Option<bool>,
 }
 
@@ -157,7 +160,7 @@ impl HealthReports {
         self.lock().answers.remove(&member);
     }
 
-    /// Discards all answers, because the members of another membership are asked from now on.
+    /// Discards all health reports, because the members of another membership are asked from now on.
     pub(super) fn begin(&self) {
         *self.lock() = Poll { began: Some(Instant::now()), ..Poll::default() };
     }

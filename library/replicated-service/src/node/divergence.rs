@@ -17,8 +17,8 @@ use crate::error::Error;
 use crate::key::SecretKey;
 use crate::link::{Link, VISIT_TIMEOUT};
 
-/// Why a node or a replica cannot go on. Users match a divergence as [`Error::Node`], so [`Error`] has no variant for
-/// it.
+/// Why a node or a replica cannot go on. The public [`Error`] has no variant for a diverged state, because users match
+/// that as [`Error::Node`].
 #[derive(Clone, Debug)]
 pub(super) enum Halt {
     Diverged,
@@ -46,15 +46,18 @@ pub(super) struct Divergence {
     pub(super) checkpoints: Arc<CheckpointStore>,
     pub(super) misbehaviour: Arc<MisbehaviourCounts>,
     pub(super) ignored: IgnoredReports,
-    /// A field rather than a local of [`Self::found`], because each step of the supervisor cancels that future.
+    /// Since when too many checkpoints have lacked a quorum's signatures. This is a field rather than a local of
+    /// [`Self::found`], because each step of the node's supervisor cancels that future.
     pub(super) backlog: Backlog,
 }
 
 /// Which of the replica's reports of its own divergence are ignored. The replica also reports a state that differs from
-/// one that it has signed itself. After its checkpoints were dropped, that difference is what the operator wants.
+/// one that it has signed itself. That difference is intended after an operator has dropped the unconfirmed checkpoints
+/// to run a repaired service.
 pub(super) enum IgnoredReports {
     Reports(u64),
-    /// All reports are ignored until the replica has reached a stable checkpoint later than this one.
+    /// The replica's reports of its own divergence are ignored until the replica has reached a stable checkpoint later
+    /// than this one.
     Until(Option<InstanceId>),
 }
 

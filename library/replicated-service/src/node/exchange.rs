@@ -1,7 +1,7 @@
 //! What members and administrators ask a member about its state, outside the consensus.
 //!
-//! A question travels as a [`ToMember::Ask`] with an id that no client uses. A member of release 23865a62 declines such
-//! a question, or gives it to its [`Direct`](super::Direct) handler if the asker is a client there.
+//! A question travels as a [`ToMember::Ask`] with an id that no client uses. A member of release 0.2.0 declines such a
+//! question, or gives it to its [`Direct`](super::Direct) handler if the asker is a client there.
 
 use std::time::Duration;
 
@@ -17,29 +17,33 @@ use crate::link::Link;
 
 pub(super) const EXCHANGE_ID: u64 = u64::MAX;
 
-/// An export is cut into chunks of this length. A shorter chunk is the last.
+/// An export (the storage or checkpoint that one member streams to another) is cut into chunks of this length. A
+/// shorter chunk is the last.
 pub(super) const CHUNK_BYTES: usize = 2 << 20;
 
-/// How long a member keeps an export open for an asker. The asker is silent while its own disk writes what it has
-/// received.
+/// How long a member keeps an export (a stream of its storage or checkpoint) open while the downloading member asks for
+/// nothing new. That member is silent while its own disk writes what it has received.
 pub(super) const LEASE: Duration = Duration::from_secs(600);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Question {
-    /// Opens an export under this number, in place of the asker's earlier export. The answer is the export's version.
+    /// Opens an export (a stream of the member's storage or checkpoint) under this number, in place of the asker's
+    /// earlier one. The answer is the version that the export leads to.
     Open(u64, Export),
-    /// Asks for a chunk of the export with this number. The index must be at or after that of the last chunk asked for.
-    /// The answer is the export's version and the chunk, or empty if the chunk is not ready yet.
+    /// Asks for a chunk of an open download, by the download's number and the chunk's index. The index must be at or
+    /// after that of the last chunk asked for. The answer is the exported version and the chunk, or empty if the chunk
+    /// is not ready yet.
     Chunk(u64, u64),
-    /// Ends the asker's export.
+    /// Ends the download that the asking member has open at this member.
     Close,
     /// Asks for the instance and the digest of each checkpoint that no quorum is known to have signed.
     Unconfirmed,
-    /// Asks for the member's [`HealthReport`](super::census::HealthReport), and its last footprint up to this position.
+    /// Asks for the member's [`HealthReport`](super::census::HealthReport), and the digest of its state after its last
+    /// decision up to this position.
     HealthReport(Position),
 }
 
-/// What a member wants to read from another member's service with a [`Storage`](crate::Storage).
+/// What a lagging member downloads from another member, if the service has a [`Storage`](crate::Storage).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Export {
     Changes {

@@ -22,8 +22,8 @@ use super::filling::{CheckpointSaves, Fill, Filler};
 use super::peers::Peers;
 use crate::error::Error;
 
-/// Work for the service's thread. A job that a client or the group can cause holds a permit, which bounds the queue in
-/// bytes.
+/// Work for the service's thread. A job that a client or the group can cause holds a share of a byte quota, which
+/// bounds the job queue.
 pub(super) enum Job {
     Deliver {
         membership: u64,
@@ -31,8 +31,8 @@ pub(super) enum Job {
         _permit: OwnedSemaphorePermit,
     },
     Reads(Vec<(Read, ClientRoom)>),
-    /// Restores the service from an image. The second field tracks the saving of the image as a checkpoint, and is
-    /// `None` if the image is durable already.
+    /// Restores the service from a snapshot. The second field tracks the saving of that snapshot as a checkpoint, and
+    /// is `None` if it is durable already.
     Restore(Image, Option<CheckpointSaves>),
     Recovered {
         membership: u64,
@@ -47,7 +47,8 @@ pub(super) enum Job {
     },
     /// A barrier, answered when all earlier jobs are done.
     Flush(oneshot::Sender<()>),
-    /// Opens an export of the service's storage. The answer channel is dropped if there is nothing to export.
+    /// Opens a stream of the service's storage or checkpoint for another member. The answer channel is dropped if there
+    /// is nothing to send.
     Export(Export, oneshot::Sender<Opened>),
 }
 
@@ -55,7 +56,7 @@ pub(super) enum Job {
 pub(super) enum Read {
     /// A query, with the last instance that the replica had accepted when the query arrived.
     Query(Query, Option<InstanceId>),
-    /// The reply to the call with this number.
+    /// Asks for the stored reply to the client's batch of operations with this number.
     Reply(Peer, u64),
 }
 
@@ -63,12 +64,14 @@ pub(super) enum Read {
 pub(super) struct Execution {
     jobs: mpsc::Sender<Job>,
     quota: Arc<Semaphore>,
-    /// The server, if its service has quick queries.
+    /// Access to the service for running queries on other threads. Set only if `Service::has_quick_queries` allows
+    /// that.
     quick: Option<Arc<dyn QuickQueries>>,
     pub(super) progress: Arc<Progress>,
 }
 
-/// Cancels the thread's work, so that an abandoned start does not leave the thread waiting for other members.
+/// Cancels the work of the service's thread, so that an abandoned start of the node does not leave that thread waiting
+/// for other members.
 impl Drop for Execution {
     fn drop(&mut self) {
         self.progress.stop.cancel();
@@ -80,8 +83,8 @@ trait QuickQueries: Send + Sync {
     fn try_query(&self, query: Query, accepted: Option<InstanceId>, answer: &mut Messages) -> Option<Query>;
 }
 
-/// The server behind its lock. The service's thread holds the lock during each job, and takes the server out when it
-/// ends.
+/// The service with its protocol state, behind a lock. The service's thread holds the lock during each job, and takes
+/// the value out when the thread ends.
 type Locked<S> = Mutex<Option<Server<S>>>;
 
 impl<S: Service> QuickQueries for Locked<S> {
@@ -99,9 +102,10 @@ pub(super) struct Progress {
     /// The membership under which the service was serving after its last job. See [`Self::serving`].
     pub(super) served: watch::Sender<Option<u64>>,
     pub(super) calls: AtomicU64,
-    /// The membership that the state has reached.
+    /// The number of the membership that the service's state has reached.
     pub(super) membership: AtomicU64,
-    /// The state after the newest change of the membership, until the supervisor takes it.
+    /// The state after the newest change of the membership, until the node's supervisor takes it to start the next
+    /// replica.
     changed: Mutex<Option<Image>>,
     has_changed: Notify,
     /// The latest reading of this member's clock that the service has executed, or 0.
@@ -111,13 +115,13 @@ pub(super) struct Progress {
     pub(super) is_filling: watch::Sender<bool>,
     trail: Mutex<RecentFootprints>,
     stop: CancellationToken,
-    /// Why the thread has ended.
+    /// Why the service's thread has ended. `None` while it runs.
     ended: watch::Sender<Option<Error>>,
 }
 
 impl Progress {
-    /// The membership under which the service serves. `None` during a fill: a fill is one job that can take hours, so
-    /// `served` is outdated meanwhile.
+    /// The number of the membership under which the service takes requests. `None` while its storage is copied from
+    /// other members: that is one job that can take hours, so `served` is outdated meanwhile.
     pub(super) fn serving(&self) -> Option<u64> {
         let served = *self.served.borrow();
         served.filter(|_| !*self.is_filling.borrow())
@@ -154,7 +158,8 @@ impl Execution {
             let why = match catch_unwind(AssertUnwindSafe(run)) {
                 Ok(Ok(())) => "the node has stopped".to_owned(),
                 Ok(Err(cause)) => format!("the service cannot restore its state: {cause}"),
-                // A service whose machine fails it has no other way to stop with a cause.
+                // A service may unwind with an `Error` as the payload. That is its only way to stop the node with a
+                // cause, as when its disk fails.
                 Err(payload) => payload
                     .downcast_ref::<Error>()
                     .map_or_else(|| "the service has panicked".to_owned(), Error::to_string),
@@ -168,8 +173,8 @@ impl Execution {
 
     /// Runs a query on the caller's thread. Returns the query if the service is busy or its queries may block.
     ///
-    /// The query may overtake decisions that wait for the thread, because `accepted` covers all that the answer must
-    /// reflect.
+    /// The query may overtake decisions that are queued for the service's thread. That is safe, because the answer is
+    /// held back until the instance `accepted` is executed.
     pub(super) fn query_at_once(
         &self,
         query: Query,
@@ -182,7 +187,8 @@ impl Execution {
         }
     }
 
-    /// Queues a job. If the thread has ended, the job is dropped, and [`Self::ended`] gives the reason.
+    /// Queues a job for the service's thread. If that thread has ended, the job is dropped, and [`Self::ended`] gives
+    /// the reason.
     pub(super) fn send(&self, job: Job) {
         drop(self.jobs.send(job));
     }
@@ -198,7 +204,7 @@ impl Execution {
         }
     }
 
-    /// Sends a job, and waits for its answer.
+    /// Sends a job to the service's thread, and waits for its answer.
     pub(super) async fn ask<T>(&self, job: impl FnOnce(oneshot::Sender<T>) -> Job) -> Result<T, Error> {
         let (answer, answered) = oneshot::channel();
         self.send(job(answer));
@@ -218,21 +224,22 @@ impl Execution {
         }
     }
 
-    /// Waits until the thread has dropped the service, and returns why.
+    /// Waits until the service's thread has ended and dropped the service, and returns why.
     pub(super) async fn ended(&self) -> Error {
         let mut ended = self.progress.ended.subscribe();
         let why = ended.wait_for(Option::is_some).await.ok().and_then(|why| why.clone());
         why.unwrap_or_else(|| Error::node("the service has ended"))
     }
 
-    /// Ends the thread after its present job. The journal still has the decisions that wait.
+    /// Ends the service's thread after its present job. Queued decisions are not lost, because the journal has them.
     pub(super) async fn stop(&self) {
         self.progress.stop.cancel();
         drop(self.ask(Job::Flush).await);
     }
 }
 
-/// A guard that drops the service on the service's own thread, although sessions still hold references to the lock.
+/// A guard that drops the service on the service's own thread, even while client sessions still hold references to the
+/// mutex around it.
 struct DropServiceGuard<'a, S>(&'a Locked<S>);
 
 impl<S> Drop for DropServiceGuard<'_, S> {
@@ -241,7 +248,8 @@ impl<S> Drop for DropServiceGuard<'_, S> {
     }
 }
 
-/// What the service's thread works with besides the server.
+/// What the service's thread uses besides the service: client connections, published progress, and transfers of state
+/// from and to other members.
 struct ThreadContext<'a> {
     peers: &'a Peers,
     progress: &'a Progress,
@@ -304,8 +312,8 @@ fn perform<S: Service>(server: &mut Server<S>, job: Job, context: &mut ThreadCon
     Ok(false)
 }
 
-/// Restores the service from an image, once the storage is filled for it. If the image is outdated, the service waits
-/// for a later one.
+/// Restores the service from a snapshot, after bringing its on-disk storage up to that snapshot with data from other
+/// members. If the snapshot is too old for that, the service waits for a later one.
 fn restore<S: Service>(
     server: &mut Server<S>,
     image: Image,
@@ -328,7 +336,8 @@ fn restore<S: Service>(
     server.restore(image, &mut context.peers)
 }
 
-/// Answers with the state for the checkpoint that is due, if there is one.
+/// Answers with the state for the checkpoint that is due. A service without a usable state tries to fetch that
+/// checkpoint from the other members, and to restore it.
 fn checkpoint<S: Service>(
     server: &mut Server<S>,
     membership: u64,
@@ -342,12 +351,14 @@ fn checkpoint<S: Service>(
     }
     let fetch = |instance| context.filler.fetch_checkpoint(server.membership(), instance);
     let image = server.lacks_state_after(membership).and_then(fetch);
-    // Answer first: the replica saves the image as a checkpoint, and the fill waits for that.
+    // Answer before restoring. The replica saves the answer as a checkpoint, and the storage is not updated until that
+    // checkpoint is saved.
     drop(answer.send(image.clone()));
     image.map_or(Ok(()), |image| restore(server, image, Some(saved), context))
 }
 
-/// Takes an image of the present state, and offers it to other members if the service has a storage.
+/// Takes a snapshot of the present state. If the service has an on-disk storage, also keeps the snapshot for other
+/// members to download.
 fn offered_image<S: Service>(server: &mut Server<S>, context: &mut ThreadContext) -> Image {
     let image = server.image();
     if server.storage().is_some() {
@@ -359,6 +370,6 @@ fn offered_image<S: Service>(server: &mut Server<S>, context: &mut ThreadContext
 /// Most bytes of decisions that wait for the service.
 const DECISIONS_BYTES_MAX: usize = 64 << 20;
 
-/// The least that a decision counts against the queue's quota. So at most 64 decisions wait, and a slow service slows
-/// its member's votes before it lags far.
+/// The least that a decision counts against the byte quota of the service's job queue. So at most 64 decisions wait,
+/// and a slow service slows its member's votes before it lags far.
 const DECISION_BYTES_MIN: usize = 1 << 20;

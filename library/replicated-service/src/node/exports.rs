@@ -1,4 +1,5 @@
-//! Opens the exports that other members ask for, between two jobs of the service's thread.
+//! Opens the exports (streams of the storage or of a checkpoint) that other members ask for, between two jobs of the
+//! service's thread.
 
 use std::io::{self, Read};
 
@@ -9,7 +10,7 @@ use tokio::sync::oneshot;
 
 use super::exchange::{Export, position_of};
 
-/// An open export, and the storage version that it leads to.
+/// An open stream of the storage or of a checkpoint for another member, and the version that it leads to.
 pub(super) struct Opened {
     pub(super) version: u64,
     pub(super) reader: Box<dyn Read + Send>,
@@ -17,9 +18,9 @@ pub(super) struct Opened {
 
 #[derive(Default)]
 pub(super) struct Exports {
-    /// The requested exports that wait for a version of the storage, or for a checkpoint.
+    /// The downloads that other members have requested, and that wait for a version of the storage or for a checkpoint.
     waiting: Vec<(Export, oneshot::Sender<Opened>)>,
-    /// The state of the newest checkpoint, or the founding state.
+    /// The state of the newest checkpoint, or the state with which the membership began.
     checkpoint: Option<Image>,
 }
 
@@ -32,7 +33,8 @@ impl Exports {
         self.checkpoint = Some(image.clone());
     }
 
-    /// Opens the requested exports whose wait is over. The answer channel is dropped if there is nothing to offer.
+    /// Opens the requested downloads whose storage version or checkpoint has been reached. The answer channel is
+    /// dropped if there is nothing to offer.
     pub(super) fn open_due(&mut self, storage: Option<&mut dyn Storage>) {
         let Some(storage) = storage else { return self.waiting.clear() };
         self.waiting.retain(|(_, answer)| !answer.is_closed());

@@ -1,4 +1,4 @@
-//! Fills a [`Storage`] that is behind a checkpoint from the other members.
+//! Fills a service's on-disk [`Storage`] that is behind a checkpoint with data from the other members.
 //!
 //! The node asks all members for the changes that it lacks, or else for a copy of one version. Then it asks all for
 //! each chunk, and passes on the first answer on which enough of them agree. So the service never sees a byte that no
@@ -36,20 +36,23 @@ pub(super) struct Filler {
     pub(super) lineage: watch::Receiver<Lineage>,
     pub(super) runtime: Handle,
     pub(super) stop: CancellationToken,
-    /// How many downloads have used up their [reserve](Sources::reserve) of waiting time since the storage was last
-    /// filled. The count outlives a skipped state, or members that are merely slow would never get enough time.
+    /// How many downloads have used up their [time](Sources::reserve) for waiting on slow members since the storage was
+    /// last brought up to date. Each one doubles the time of the next. The count is kept when a checkpoint is given up,
+    /// or members that are merely slow would never get enough time.
     pub(super) stalls: Arc<AtomicU32>,
 }
 
-/// How a fill has ended.
+/// How the attempt to bring the storage up to a checkpoint has ended.
 #[derive(PartialEq, Eq)]
 pub(super) enum Fill {
     Done,
-    /// A later state must take the place of this one: the others no longer serve it, or the replica has not saved it.
+    /// The storage must be brought up to a later checkpoint instead: the other members no longer serve this one, or the
+    /// replica has not saved it.
     Outdated,
 }
 
-/// Tracks whether a replica has saved a state as a checkpoint, because a fill must wait for that.
+/// Tracks whether a replica has saved a state as a checkpoint, because the service's storage must not be advanced to
+/// that state before.
 #[derive(Clone, Default)]
 pub(super) struct CheckpointSaves {
     /// The replica's checkpoint store, set once the replica has started. Weak, because the store locks its folder.
@@ -73,7 +76,8 @@ impl CheckpointSaves {
         self.offered.store(0, Ordering::SeqCst);
     }
 
-    /// Marks an offered state as left out. A replica takes a state for a checkpoint before the next decision, or never.
+    /// Notes that the replica has gone on to the next decision, and so will never save a snapshot that it was offered
+    /// and has not taken. A replica takes a snapshot for a checkpoint before the next decision, or never.
     pub(super) fn on_decision(&self) {
         self.left_out.fetch_max(self.offered.swap(0, Ordering::SeqCst), Ordering::SeqCst);
     }
@@ -90,7 +94,7 @@ impl CheckpointSaves {
                     tracing::error!(%instance, "the state is too large for the checkpoint that a fill needs: shrink it");
                     return false;
                 }
-                // The replica has ended.
+                // The replica has ended and dropped its checkpoint store, so the checkpoint will never be saved.
                 Some(None) => return false,
                 _ if is_left_out || stop.is_cancelled() || Instant::now() >= deadline => return false,
                 _ => {}
@@ -100,13 +104,13 @@ impl CheckpointSaves {
     }
 }
 
-/// The versions that a download must bridge, and how earlier attempts went.
+/// The storage version that a download starts from, the one that it must reach, and how earlier attempts went.
 #[derive(Clone, Copy)]
 struct Wanted {
     /// The version that the storage has.
     from: u64,
     needed: u64,
-    /// The position of the state that needs the version `needed`.
+    /// The membership number and instance of the checkpoint for which the storage is downloaded.
     position: Position,
     /// How many downloads for this state have broken off.
     breaks: u32,
@@ -122,11 +126,12 @@ enum Part {
 }
 
 impl Filler {
-    /// Blocks until the storage has the version that the image needs, or the image has turned out to be too old.
+    /// Blocks until the storage has the version that the snapshot `image` needs, or the snapshot has turned out to be
+    /// too old.
     ///
     /// `saving` tracks the saving of the image as a checkpoint, and is `None` if the image is durable already. The
-    /// storage is not touched before the image is saved: a start from an earlier state would execute operations whose
-    /// results a copy lacks.
+    /// storage is not touched before the image is saved: a start from an earlier state would replay operations whose
+    /// results a copied storage lacks.
     pub(super) fn fill(
         &self,
         storage: &mut dyn Storage,
@@ -248,7 +253,7 @@ struct Sources {
     keys: Vec<PublicKey>,
     question: watch::Sender<Question>,
     answers: mpsc::Receiver<(PublicKey, Question, Option<Bytes>)>,
-    /// How long the download may still wait for members that it cannot do without.
+    /// How long, in total, the download may still wait for slow members without which too few members agree on a chunk.
     reserve: Duration,
     _tasks: JoinSet<()>,
 }
@@ -272,8 +277,8 @@ impl Sources {
             return parts.send(Part::Outdated).await.ok();
         };
         parts.send(Part::Opened(export)).await.ok()?;
-        // A faulty member looks like a slow one. So after a stall the next download may do without that member, or else
-        // waits twice as long.
+        // Double the waiting time for each earlier download that ran out of it. A faulty member looks like a slow one,
+        // so the next download either does without that member, or waits twice as long.
         let factor = 2_u32.saturating_pow(wanted.stalls);
         self.reserve = LEASE * factor;
         for index in 0.. {
@@ -294,12 +299,13 @@ impl Sources {
         _ = self.agreed(Question::Close, OPEN_TIMEOUT, |_| false).await;
     }
 
-    /// Downloads the chunks of the checkpoint at this position. The export stays open, because the fill that follows
-    /// replaces it.
+    /// Downloads the chunks of the checkpoint at this position. The download is not closed at the members, because the
+    /// download of the storage that follows replaces it.
     async fn checkpoint(&mut self, position: Position) -> Option<Vec<Bytes>> {
         let (version, deadline) = (position.1.0, Instant::now() + CHECKPOINT_TIMEOUT);
         let is_it = |answer: &Bytes| version_in(answer) == Some(version);
-        // Retry, because this member executes nothing and so reaches a checkpoint before the others do.
+        // Ask again until the others have the checkpoint. This member skips decisions instead of executing them, so it
+        // reaches a checkpoint before they do.
         let number = loop {
             let number = fastrand::u64(..);
             match self.agreed(Question::Open(number, Export::Checkpoint(position)), OPEN_TIMEOUT, is_it).await {
@@ -323,9 +329,9 @@ impl Sources {
         Some(answer.slice(size_of::<u64>()..))
     }
 
-    /// Tries until enough members have opened an export of one version. Gives up if too few offer any copy, or after
-    /// several failures, which a Byzantine member can cause once a correct one declines. But gives up only if the
-    /// members have a later checkpoint: otherwise nobody might ever reach a later state.
+    /// Asks until enough members offer a download that leads to the same storage version. Gives up if too few offer any
+    /// copy, or after several failures, which a Byzantine member can cause once a correct one declines. It gives up
+    /// only if the members have a later checkpoint to try instead: otherwise nobody might ever reach a later state.
     async fn open(&mut self, wanted: Wanted) -> Option<(u64, Export, u64)> {
         let Wanted { from, needed, position, breaks, stalls } = wanted;
         if breaks >= BREAKS_MAX && self.have_checkpoint_after(position).await {
@@ -334,11 +340,12 @@ impl Sources {
         let (mut aim, mut have_moved_on, start) = (CopyVersionEstimate::default(), false, Instant::now());
         let mut warning_due = start + WARNING_PAUSE;
         let time = |instant: Instant| Time(instant.duration_since(start).as_nanos() as u64);
-        // Every third download after stalls asks for a copy first, which a member that lacks the changes can give too.
+        // Round 0 asks for the changes since this member's storage version. After downloads that ran out of time, every
+        // third one skips that round and asks for a full copy, which a member that lacks the changes can give too.
         for round in u32::from(stalls % 3 == 2).. {
             let number = fastrand::u64(..);
-            // Ask for the changes again every fourth round: a member may have missed the question only because it was
-            // busy.
+            // Every fourth round, ask for the changes to the storage instead of a full copy: a member may have missed
+            // the question only because it was busy.
             if round % 4 == 0 {
                 let export = Export::Changes { from, to: needed };
                 let is_enough = |answer: &Bytes| version_in(answer) >= Some(needed);
@@ -351,7 +358,8 @@ impl Sources {
                 let versions = answers.values().flatten().filter_map(|answer| version_in(answer));
                 let versions: BTreeSet<u64> = versions.filter(|version| *version >= needed).collect();
                 let is_shared = |version: &u64| self.is_believable(&answers, |it| version_in(it) == Some(*version));
-                // If correct members differ, a faulty one that sides with one of them is needed for every chunk.
+                // In the first rounds, accept a storage version only if no member offers another. If correct members
+                // offer different versions, every chunk would depend on a faulty member that sides with one of them.
                 if let Some(version) = versions.iter().copied().rfind(is_shared)
                     && (versions.len() == 1 || round >= CONTESTED_ROUNDS_MAX)
                 {
@@ -361,8 +369,9 @@ impl Sources {
                 let reached = versions.iter().copied().rfind(is_reached);
                 aim.on_round(offered_at.map(time).zip(reached));
                 if reached.is_none() || round >= ROUNDS_MAX {
-                    // Use the finding of an earlier round: the members may have started only after this round's request
-                    // for a copy.
+                    // Give up only if an earlier round found that the members have a later checkpoint. Members that
+                    // report one now may have started only after this round's request for a copy, and may yet offer
+                    // one.
                     if have_moved_on {
                         return None;
                     }
@@ -388,8 +397,8 @@ impl Sources {
         }
     }
 
-    /// Asks all members for a copy. Returns all answers, and the time at which enough members had offered one, which no
-    /// faulty member can put off.
+    /// Asks all members for a copy of their storage. Returns all answers, and the time at which enough members had
+    /// offered one, which no faulty member can delay.
     async fn offers(&mut self, question: Question, needed: u64) -> (Answers, Option<Instant>) {
         self.question.send_replace(question);
         let (deadline, mut answers, mut offered_at) = (Instant::now() + OPEN_TIMEOUT, Answers::new(), None);
@@ -451,7 +460,8 @@ impl Sources {
         if self.are_enough(&awaited) {
             CHUNK_TIMEOUT
         } else if answers.values().flatten().any(|chunk| is_valid(chunk) && may_win(chunk)) {
-            // The members that have answered are needed for the next chunk too, and drop their exports after this time.
+            // Wait no longer than members keep an idle download open. Those that have answered are needed for the next
+            // chunk too.
             LEASE
         } else {
             Duration::ZERO
@@ -530,31 +540,33 @@ const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a chunk of a storage may take. A member may sort a large table before its next chunk.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(1800);
 
-/// The waiting time that each chunk adds to a download's reserve. Correct members differ a little in speed, which adds
-/// up in a large download.
+/// The waiting time that each chunk adds to a download's budget for slow members. Correct members differ a little in
+/// speed, which adds up in a large download.
 const RESERVE_PER_CHUNK: Duration = Duration::from_secs(5);
 
-/// How long a member is redialled for a chunk. A member keeps its export through a break of the connection, and a
-/// missing chunk can cost the whole download.
+/// How long a member is redialled for a chunk. A member keeps the download open through a break of the connection, and
+/// a missing chunk can cost the whole download.
 const REDIAL_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long the others may take to reach a checkpoint. The member's replica waits meanwhile.
+/// How long the other members may take to reach a checkpoint that this member wants to download. This member's replica
+/// waits meanwhile.
 const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// How long a fill waits for its checkpoint to be saved. A replica does not tell the service when saving hangs.
+/// How long a download of the storage waits for the replica to save the checkpoint that it is for. A replica does not
+/// tell the service when saving hangs.
 const SAVE_TIMEOUT: Duration = Duration::from_secs(300);
 const SAVE_LOOK_PAUSE: Duration = Duration::from_millis(10);
 
 /// How long a chunk of a checkpoint may take. The limit is short, because a checkpoint is in memory.
 const CHECKPOINT_CHUNK_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// After this many rounds without an agreed export, or [`BREAKS_MAX`] broken downloads, a later state is the better
-/// choice.
+/// After this many rounds in which the members offered no common storage version, or [`BREAKS_MAX`] broken downloads,
+/// the node tries a later checkpoint instead.
 const ROUNDS_MAX: u32 = 8;
 const BREAKS_MAX: u32 = 2;
 
-/// In how many rounds a copy is refused if any member offers another version. The number is limited, because a faulty
-/// member can always offer another.
+/// In how many rounds a copy of the storage is refused if any member offers another version. The number is limited,
+/// because a faulty member can always offer another.
 const CONTESTED_ROUNDS_MAX: u32 = 4;
 
 const RETRY_PAUSE: Duration = Duration::from_millis(250);

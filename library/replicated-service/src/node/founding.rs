@@ -1,4 +1,5 @@
-//! Fetches a membership's founding state from its members and those of the previous membership, all in parallel.
+//! Fetches the state with which a membership begins (its founding state) from its members and those of the previous
+//! membership, all in parallel.
 //!
 //! A member that has missed the change reuses the chunks that its own service's present state already has.
 
@@ -23,7 +24,7 @@ use crate::error::Error;
 use crate::key::SecretKey;
 use crate::link::Link;
 
-/// Fetches the founding state of the newest membership, and retries until it has the state.
+/// Fetches the state with which the newest membership begins, and retries until it has the state.
 ///
 /// # Errors
 /// This release cannot read the state, or the state is of another membership with that number.
@@ -50,7 +51,8 @@ pub(super) async fn fetch(
             tokio::time::sleep(RETRY_PAUSE).await;
         }
     };
-    // A helper's task ends only when nothing is missing.
+    // Download from all other nodes in parallel, until the first download ends. A download ends only when no chunk is
+    // missing.
     helpers.iter().map(&from).collect::<FuturesUnordered<_>>().next().await;
     let chunks = download.into_inner().unwrap_or_else(PoisonError::into_inner).chunks;
     let image = image_of(chunks.into_values().collect())?;
@@ -111,8 +113,8 @@ impl Download {
         Ok(download)
     }
 
-    /// The next chunk to ask for, cycling through the missing ones. So the last chunks are asked of several helpers,
-    /// and a slow helper holds nothing up.
+    /// The next chunk to ask for, cycling through the missing ones. So the last chunks are asked of several nodes, and
+    /// a slow node holds nothing up.
     fn next(&mut self) -> Option<u32> {
         self.last_asked = *self.missing.range(self.last_asked + 1..).next().or(self.missing.first())?;
         Some(self.last_asked)

@@ -62,7 +62,8 @@ pub(super) struct Group {
     /// Whether the group had made a decision before this start, even if the replica has lost that decision.
     pub(super) has_past: bool,
     accepted: Arc<AtomicU64>,
-    /// Weak, because the store locks its folder.
+    /// The replica's checkpoint store. Weak, because the store locks its folder, which must be free once the replica
+    /// has stopped.
     checkpoints: Weak<CheckpointStore>,
     /// The damage that the replica has found on its disk. Weak, because the value holds the journal's folder.
     damage: Weak<DamageSeen>,
@@ -94,14 +95,16 @@ impl Group {
         self.damage.upgrade().is_some_and(|damage| damage.journal_flaw().is_some())
     }
 
-    /// Have more than `f` members contradicted a quorum's checkpoint?
+    /// Whether more than `f` members have contradicted a quorum's checkpoint, which shows that the group has two
+    /// histories.
     pub(super) fn has_two_histories(&self) -> bool {
         let mut dissent = self.dissent.lock().unwrap_or_else(PoisonError::into_inner);
         let stable = self.checkpoints().and_then(|checkpoints| checkpoints.stable_instance());
         dissent.has_two_histories(self.membership.view(), stable, &divergences(&self.misbehaviour))
     }
 
-    /// The highest instance that a query must wait for. See [`service_protocol::server::Server::query`].
+    /// The highest instance that the service must execute before it answers a query. See
+    /// [`service_protocol::server::Server::query`].
     pub(super) fn accepted(&self) -> Option<InstanceId> {
         let ReplicaStatus { is_silent, delivered, .. } = *self.status.borrow();
         last_accepted(is_silent, delivered, InstanceId(self.accepted.load(Ordering::SeqCst)))
@@ -128,7 +131,8 @@ impl Drop for Links {
 }
 
 impl Replica {
-    /// Recovers the replica from `dir`. `founding` may be missing if the service has moved on to a later membership.
+    /// Recovers the replica from `dir`. `founding` is the state with which the membership begins. It may be `None` if
+    /// the service has moved on to a later membership.
     pub(super) async fn start(
         host: &Host,
         membership: &Membership,
@@ -243,8 +247,8 @@ impl Replica {
     }
 }
 
-/// Waits until a stopped replica has released its folder. The host's tasks end one after the other, and only the locks
-/// on their folders show when the last has ended.
+/// Waits until a stopped replica has released its folder. The replica's tasks end one after the other, and only the
+/// locks on their folders show when the last has ended.
 pub(super) async fn wait_until_released(dir: &Path) {
     let is_held = |folder: &&str| dir.join(folder).exists() && DirDisk::open(dir.join(folder)).is_err();
     let deadline = Instant::now() + RELEASE_TIMEOUT;

@@ -1,4 +1,5 @@
-//! Asks other nodes what the supervisor wants to know. Each is asked separately, so a slow node holds up no other.
+//! Asks other nodes for their status, to learn whether the membership has changed and whether the new members serve.
+//! Each is asked separately, so a slow node holds up no other.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +11,8 @@ use tokio::time::{Instant, MissedTickBehavior, interval_at};
 use super::shared::Shared;
 use crate::link::status_at;
 
-/// Makes the supervisor's inquiries periodically, until the answers lead to steps.
+/// Asks the nodes that the supervisor names for their status, periodically, until the answers give the supervisor steps
+/// to perform. Returns those steps.
 pub(super) async fn inquire(supervisor: &mut Supervisor, shared: &Shared) -> Vec<Step> {
     let ask = async |asked: u64, member: Member| (asked, member.key, status_at(&member, &shared.host.key, asked).await);
     let (mut answers, mut in_flight) = (FuturesUnordered::new(), BTreeSet::new());
@@ -21,7 +23,8 @@ pub(super) async fn inquire(supervisor: &mut Supervisor, shared: &Shared) -> Vec
             _ = ticks.tick() => {
                 let group = shared.group(supervisor.lineage().newest().number());
                 let idle = group.and_then(|group| group.status.borrow().progressed).map(|at| at.elapsed());
-                // A service without its state does not notice a change, however well its replica decides.
+                // While the storage is being copied from other members, ask as if the group were stalled. The service
+                // executes nothing meanwhile, and so would not notice a change of members, even if its replica decides.
                 let is_filling = *shared.host.execution.progress.is_filling.borrow();
                 for (asked, member) in supervisor.inquiries(idle.filter(|_| !is_filling)) {
                     if in_flight.insert((asked, member.key)) {

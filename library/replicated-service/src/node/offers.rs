@@ -1,4 +1,5 @@
-//! Answers the [questions](super::exchange) of other members. Each may keep one export open, and one thread busy.
+//! Answers the [questions](super::exchange) of other members about this node's state. Each member may keep one download
+//! of the storage or of a checkpoint open, and one thread busy.
 
 use std::collections::BTreeMap;
 use std::io::Read;
@@ -17,7 +18,8 @@ use super::execution::{Execution, Job};
 use super::exports::Opened;
 use super::group::Group;
 
-/// The exports that this node has open, by the key of the member that asked.
+/// The downloads of storage or checkpoints that other members have open at this node, by the key of the downloading
+/// member.
 #[derive(Default)]
 pub(super) struct Offers(Mutex<BTreeMap<PublicKey, Arc<Asker>>>);
 
@@ -28,12 +30,12 @@ struct Asker {
 
 struct Offer {
     number: u64,
-    /// The opened export, until its first chunk is asked for and a thread begins to read it.
+    /// The stream of the storage or checkpoint, until its first chunk is asked for and a thread begins to read it.
     unread: Option<Opened>,
     chunks: Option<mpsc::Receiver<Bytes>>,
     /// How many chunks were read, and the encoded answer that holds the last of them.
     read: (u64, Bytes),
-    /// Ends the offer if its asker does not read on.
+    /// A timer that closes the download if the other member stops asking for chunks.
     _lease: Option<AbortOnDropHandle<()>>,
 }
 
@@ -65,7 +67,8 @@ impl Offers {
                 }
                 Question::Close => offer.take().map(|_| Bytes::new()),
                 Question::Unconfirmed => Some(camps::encode(&group?.checkpoints()?.unconfirmed())),
-                // The session answers health questions itself, so that they wait behind no chunk.
+                // The connection's task answers health questions itself, so that they do not wait behind the reading of
+                // a chunk.
                 Question::HealthReport(_) => None,
             }
         }
@@ -99,7 +102,8 @@ impl Offer {
     async fn answer(&mut self, index: u64, asker: &Arc<Asker>) -> Option<Bytes> {
         let read_before = self.read.0;
         let answer = timeout(ANSWER_TIMEOUT, self.chunk(index, &asker.thread)).await;
-        // A chunk that is not ready renews the lease too: this member may take longer than the lease to read the chunk.
+        // Restart the download's idle timer for a new chunk, and also for one that is not ready yet: this member may
+        // need longer than that timer to read the chunk.
         if self.read.0 > read_before || answer.is_err() {
             self.renew(asker);
         }

@@ -11,11 +11,11 @@ use tokio_util::sync::CancellationToken;
 
 use crate::link::frame;
 
-/// The connection of each peer.
+/// The open connection of each client.
 #[derive(Debug, Default)]
 pub(super) struct Peers(Mutex<BTreeMap<Peer, Arc<Connection>>>);
 
-/// What other tasks need of a connection.
+/// The part of a client's connection that other tasks use to send messages to it.
 #[derive(Debug)]
 pub(super) struct Connection {
     pub(super) outbox: Outbox,
@@ -27,7 +27,7 @@ pub(super) struct Connection {
     membership: Mutex<Option<u64>>,
 }
 
-/// A connection's registration among the peers. Dropping the value removes the connection.
+/// A connection's entry in the table of client connections. Dropping the value removes the entry.
 pub(super) struct Place<'a> {
     peers: &'a Peers,
     peer: Peer,
@@ -47,7 +47,7 @@ impl Peers {
         Place { peers: self, peer, connection }
     }
 
-    /// Sends a message that was asked for.
+    /// Sends a message that a client has asked for, even if the client has unsubscribed from replies.
     pub(super) fn send(&self, peer: Peer, message: &ToClient) {
         self.connection(peer).into_iter().for_each(|connection| connection.send(message));
     }
@@ -61,8 +61,8 @@ impl Peers {
         }
     }
 
-    /// Sends a message to every connection that names this caller. Any client can name any caller, so the message must
-    /// hold no secret.
+    /// Sends a message to every connection that claims this per-connection key. Any client can claim any such key, so
+    /// the message must hold no secret.
     pub(super) fn send_to_caller(&self, caller: Caller, message: &ToClient) {
         let [first, last] = [0, u8::MAX].map(|byte| Peer { caller, client: PublicKey([byte; 32]) });
         self.lock().range(first..=last).for_each(|(_, connection)| connection.send(message));
@@ -95,8 +95,8 @@ impl Connection {
         }
     }
 
-    /// Queues the status of `membership`, or else of the last membership named. The lock keeps an older status from
-    /// overtaking this one.
+    /// Queues this node's status under `membership`, or else under the membership that the client named last. A lock is
+    /// held meanwhile, so that an older status cannot overtake this one.
     pub(super) fn queue_status(&self, membership: Option<u64>, status: impl Fn(u64) -> Status) {
         let mut last = self.membership.lock().unwrap_or_else(PoisonError::into_inner);
         *last = membership.or(*last);
@@ -104,7 +104,7 @@ impl Connection {
     }
 }
 
-/// Sends each message at once, so that only the bounded outboxes hold results.
+/// Sends each message to its client at once, so that results pile up only in the connections' bounded outboxes.
 impl Extend<(Peer, ToClient)> for &Peers {
     fn extend<I: IntoIterator<Item = (Peer, ToClient)>>(&mut self, messages: I) {
         for (peer, message) in messages {

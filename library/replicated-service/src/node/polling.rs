@@ -1,4 +1,5 @@
-//! Asks the other members for their health, and checks who is at this member's address, for [`super::census`].
+//! Asks the other members for their health, and checks which node answers at this member's own address. The findings go
+//! to [`super::census`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,7 +39,8 @@ fn follow_all(shared: &Arc<Shared>, membership: &Membership) -> JoinSet<()> {
         let (shared, other) = (Arc::clone(shared), other.clone());
         tasks.spawn(keep_running(move || follow(Arc::clone(&shared), number, other.clone())));
     }
-    // Only a change can move a member.
+    // Check who answers at this member's address only after a change of membership, because nothing else can give a
+    // member a new address.
     if number > 0 {
         let (shared, own) = (Arc::clone(shared), own.clone());
         tasks.spawn(keep_running(move || find_itself(Arc::clone(&shared), number, own.clone())));
@@ -63,8 +65,8 @@ async fn find_itself(shared: Arc<Shared>, membership: u64, own: Member) {
     }
 }
 
-/// Whether a connection to `own.address` arrives at this node. Neither the listening address nor the folder id would
-/// tell: the address may be translated, and the folder copied.
+/// Whether a connection to `own.address` arrives at this node. Comparing the listening address or the data folder's id
+/// would not tell: the address may be translated, and the folder copied.
 async fn leads_here(shared: &Shared, membership: u64, own: &Member) -> anyhow::Result<bool> {
     let caller = Caller(random()?);
     let mut link = Link::dial(own, &shared.host.key, caller).await?;
@@ -72,8 +74,8 @@ async fn leads_here(shared: &Shared, membership: u64, own: &Member) -> anyhow::R
     if shared.host.peers.has(Peer { caller, client: own.key }) {
         return Ok(true);
     }
-    // The connection may have arrived here and ended since. Statuses come unasked, so only the answer to a later
-    // question shows that it is still open.
+    // The test connection is not among this node's clients, but it may have arrived here and ended since. So check that
+    // it is still open. Statuses also come unasked, so only the answer to a new, different ping proves that.
     let mut answer = link.ask(&ToMember::Ping { membership: Status::NEWEST, awaited: None }).await?;
     while !matches!(&answer, ToClient::Status(status) if status.membership == Status::NEWEST) {
         answer = link.incoming.next().await?;
@@ -102,7 +104,8 @@ async fn poll_over_one_link(shared: &Shared, membership: u64, member: &Member) -
         shared.census.note(member.key, health, is_alike);
         sleep(PAUSE).await;
     }
-    // A member of release 23865a62 tells only whether it serves, and may pass each question to its `Direct` handler.
+    // Fall back to pings, because the member did not answer the health question. A member of release 0.2.0 tells only
+    // whether it serves, and may pass each such question to its `Direct` handler.
     for _ in 0..PINGS_MAX {
         match link.ask(&ToMember::Ping { membership, awaited: None }).await? {
             ToClient::Status(status) => {
@@ -120,6 +123,6 @@ async fn poll_over_one_link(shared: &Shared, membership: u64, member: &Member) -
 
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// After this many pings the health question is tried again, because a member also declines it until it has learnt that
-/// the asker is a member.
+/// After this many pings to a member that did not answer the health question, that question is tried again. The member
+/// may not be of an old release: it also declines until it has learnt that the asker is a member.
 const PINGS_MAX: u32 = 120;

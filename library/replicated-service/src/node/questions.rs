@@ -1,7 +1,7 @@
 //! Waits for the answers of the [`Direct`](super::Direct) handler, which may take as long as it likes.
 //!
-//! So questions have a quota of their own. In the client's quota, they would keep out the very calls that they may wait
-//! for.
+//! So these questions have a byte quota of their own. In the quota for the client's requests, they could keep out the
+//! very requests that the handler waits for.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,9 +17,10 @@ use tokio::time::timeout;
 use super::peers::Connection;
 use crate::link::frame;
 
-/// The direct questions in progress on one connection. They are cancelled when the connection ends.
+/// The questions to this member alone that are in progress on one connection. They are cancelled when the connection
+/// ends.
 pub(super) struct Questions {
-    /// Bounds the questions of all connections of this key.
+    /// The byte quota for the questions of all connections with this client key.
     share: ClientWork,
     tasks: JoinSet<()>,
 }
@@ -27,14 +28,16 @@ pub(super) struct Questions {
 pub(super) struct Question {
     pub(super) id: u64,
     pub(super) bytes: usize,
-    /// An answer of `None` declines.
+    /// The future that computes the answer. If it yields `None`, the member declines the question.
     pub(super) answering: BoxFuture<'static, Option<Bytes>>,
-    /// The part of the client's quota that the question took when it arrived.
+    /// The share of the client's request quota that the question took when it arrived. It is returned once the question
+    /// has a share of the separate quota for questions.
     pub(super) permit: ClientRoom,
 }
 
 impl Questions {
-    /// `share` must come from a pool other than the pool for the client's requests.
+    /// `share` is the byte quota for the client's questions. It must come from another pool than the quota for the
+    /// client's requests.
     pub(super) fn new(share: ClientWork) -> Self {
         Self { share, tasks: JoinSet::new() }
     }
@@ -45,7 +48,8 @@ impl Questions {
         self.tasks.spawn(async move {
             let result = question.answer(&share).await.filter(|result| result.len() <= OPERATION_BYTES_MAX);
             let send = |result| connection.outbox.push(frame(&ToClient::Answer { id, result }.encode()));
-            // A question is never sent again, so its client must learn that the answer is lost.
+            // If the answer does not fit into the outbox, decline instead, or else close the connection. A client never
+            // sends a question again, so it must learn that the answer is lost.
             if send(result).is_err() && send(None).is_err() {
                 connection.outbox.close();
             }
@@ -65,5 +69,6 @@ impl Question {
     }
 }
 
-/// A question that has got neither an answer nor quota within this time is declined.
+/// A client's question to this member that has got neither an answer nor a share of the byte quota within this time is
+/// declined.
 const QUOTA_TIMEOUT: Duration = Duration::from_secs(1);

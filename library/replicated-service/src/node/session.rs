@@ -57,7 +57,7 @@ pub(super) async fn serve_all(shared: Arc<Shared>, mut accepted: mpsc::Receiver<
     }
 }
 
-/// Sends the status as soon as it changes, so that no client need wait for its next ping.
+/// Sends this node's status to all clients as soon as it changes, so that no client need wait for its next ping.
 async fn push_changes(shared: Arc<Shared>) {
     let (mut lineage, progress) = (shared.lineage.subscribe(), &shared.host.execution.progress);
     let (mut served, mut filling) = (progress.served.subscribe(), progress.is_filling.subscribe());
@@ -82,7 +82,8 @@ async fn gather_reads(shared: Arc<Shared>, mut waiting: mpsc::UnboundedReceiver<
     }
 }
 
-/// The queue of reads for the service's thread. Each read holds its quota, which bounds the queue in bytes.
+/// The queue of reads for the service's thread. Each read holds a share of its client's byte quota, which bounds the
+/// queue in bytes.
 type Reads = mpsc::UnboundedSender<(Read, ClientRoom)>;
 
 async fn serve(shared: &Shared, reads: Reads, connection: Accepted) -> anyhow::Result<Infallible> {
@@ -119,7 +120,7 @@ struct Session<'a> {
     shared: &'a Shared,
     peer: Peer,
     connection: &'a Arc<Connection>,
-    /// Bounds what all connections of this key have in flight.
+    /// The byte quota for what all connections with this client key have in flight.
     work: ClientWork,
     reads: Reads,
     verified: Option<(Caller, Introduction)>,
@@ -138,7 +139,8 @@ impl Session<'_> {
         let mut silence = pin!(tokio::time::sleep(SILENCE_MAX));
         loop {
             let is_admitted = self.is_admitted();
-            // This deadline is for idle connections. The pool has its own for a large frame that stalls.
+            // This deadline ends idle connections. The work pool has a separate deadline for a large frame that stops
+            // arriving.
             let deadline = Instant::now() + SILENCE_MAX * if is_admitted { LARGE_FRAME_SILENCES } else { 1 };
             let (frame, _turn) = {
                 let mut reading = pin!(async {
@@ -209,7 +211,8 @@ impl Session<'_> {
             None => answer.iter().for_each(|(_, answer)| self.send(answer)),
             Some(query) => drop(self.reads.send((Read::Query(query, accepted), self.reserve(bytes).await?))),
         }
-        // A full buffer of queries must not keep the writer or other tasks from their turn.
+        // Yield now and then, so that a client that sends many queries at once does not starve the connection's writer
+        // or other tasks.
         if self.connection.outbox.bytes() > COALESCE_BYTES {
             tokio::task::yield_now().await;
         }
@@ -222,7 +225,7 @@ impl Session<'_> {
     }
 
     /// Validates a request and passes it to the replica. A request that this node cannot take now is dropped, and the
-    /// client sends it again when the status allows.
+    /// client sends it again once this node reports that it serves.
     async fn on_request(&mut self, membership: u64, request: Bytes, permit: ClientRoom) -> anyhow::Result<()> {
         let is_wanted = self.is_admitted() && self.shared.status(membership).is_serving;
         let Some(group) = self.shared.group(membership).filter(|_| is_wanted) else { return Ok(()) };
@@ -274,8 +277,9 @@ impl Session<'_> {
         }
     }
 
-    /// Whether the client's reads are accepted now. They are not during a fill, which can occupy the service's thread
-    /// for hours. Waiting reads would use up the quota, and the member could then report its health to nobody.
+    /// Whether the client's reads are accepted now. They are refused while the storage is copied from other members,
+    /// which can occupy the service's thread for hours. Waiting reads would use up the byte quota, and the member could
+    /// then report its health to nobody.
     fn may_read(&self) -> bool {
         self.is_admitted() && !*self.shared.host.execution.progress.is_filling.borrow()
     }

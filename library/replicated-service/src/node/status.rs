@@ -44,11 +44,11 @@ pub struct NodeStatus {
     has_two_histories: bool,
     has_write_fault: bool,
     has_journal_flaw: bool,
-    /// Whether the replica needs one state transfer after another. Each transfer resets `lag` and `since_decision`, so
-    /// those do not show the problem.
+    /// Whether the replica needs one state transfer after another. Each transfer resets the measured lag and the time
+    /// since the last decision, so those do not show the problem.
     repeats_transfers: bool,
-    /// Whether the node must fetch the founding state from other nodes before its replica can start. A node that is
-    /// only replaying its journal needs no other node.
+    /// Whether the node must fetch the state with which its membership begins from other nodes, before its replica can
+    /// start. A node that is only replaying its journal needs no other node.
     lacks_founding: bool,
     has_failed: bool,
     occupant: Occupant,
@@ -125,7 +125,8 @@ impl NodeStatus {
             "it is no member; an administrator adds it. If it was added, start it with the newest membership file; if \
              it was removed, stop it"
         } else if self.occupant == Occupant::Twin {
-            // Around a change of address the two nodes may use different memberships, and each may find the other.
+            // The advice names the newest membership because, around a change of address, two nodes with one key may
+            // use different memberships, and each may report the other.
             "another node with its key runs at the address of its member, and two with one key count as a faulty \
              member; stop the one that is not at the address in the newest membership"
         } else if self.has_write_fault {
@@ -138,8 +139,8 @@ impl NodeStatus {
             "its state differs from that of other members after the same decision: its data is of another history, or \
              damaged. Start those that are down, delete nothing, and see \"A member that differs\" in the README"
         } else if self.shortages.voters && (self.has_past || self.decisions > 0) && is_late(self.since_decision) {
-            // The condition needs a past decision, because before the first one the members of a new group do not vote
-            // either.
+            // Report lost data only if the group has decided before, because until the first decision the members of a
+            // new group do not vote either.
             "too many members say that they have lost their data, and the rest are no quorum to readmit them. If this \
              lasts a minute, waiting does not help: see \"Too many lost disks\" in the README"
         } else if self.shortages.sources {
@@ -167,7 +168,8 @@ impl NodeStatus {
             "it does not vote, and too few members answer; start the others, and check that they can reach each other. \
              If the service has run before, start none that has lost its data"
         } else if self.repeats_transfers && !self.shortages.answers {
-            // A member that is cut off cannot catch up either, but gets one of the later messages.
+            // Blame the group's speed only if enough members answer. A member that is cut off cannot catch up either,
+            // but gets one of the messages below.
             "it needs one state transfer after another, because the group is faster; stop no other member meanwhile. \
              If this lasts, look for a slow disk, processor or link, reduce the load, or raise the checkpoint interval"
         } else if !self.is_voting {

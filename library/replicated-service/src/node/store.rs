@@ -1,4 +1,4 @@
-//! The data folder of a node.
+//! Reads and writes the data folder of a node.
 //!
 //! ```text
 //! memberships    the lineage: format u32 | memberships | CRC-32C
@@ -33,7 +33,7 @@ use crate::key::random;
 #[derive(Clone, Debug)]
 pub(super) struct Store(Arc<DirDisk>);
 
-/// A stored founding state, from which other nodes fetch.
+/// The state with which a membership begins, stored on the disk so that other nodes can fetch it.
 #[derive(Debug)]
 pub(super) struct StoredFounding {
     pub(super) membership: u64,
@@ -49,7 +49,7 @@ pub(super) enum FoundingState {
 }
 
 impl FoundingState {
-    /// The founding state, read from the folder if necessary. May block.
+    /// The state with which the membership begins, read from the data folder if necessary. May block.
     pub(super) fn image(&self) -> Result<Image, Error> {
         let founding = match self {
             Self::InMemory(image) => return Ok(image.clone()),
@@ -60,7 +60,7 @@ impl FoundingState {
     }
 }
 
-/// Decodes the chunks of a founding state. The image's pages share the chunks' memory.
+/// Decodes the chunks of the state with which a membership begins. The result's pages share the chunks' memory.
 pub(super) fn image_of(chunks: Vec<Bytes>) -> Result<Image, Error> {
     let (_, pieces) = split_chunks(chunks).map_err(Error::node)?;
     Image::decode(pieces).map_err(Error::node)
@@ -75,7 +75,8 @@ impl StoredFounding {
 
 impl Store {
     pub(super) fn open(dir: &Path) -> Result<Self, Error> {
-        // The service may keep files of its own beside these.
+        // Tighten the permissions only of the library's own files, because the service may keep files in the data
+        // folder too.
         let is_ours = |name: &str| {
             [GROUP, FOUNDING].iter().any(|start| name.starts_with(start))
                 || [LINEAGE, FOLDER, STARTED, "lock"].contains(&name)
@@ -97,7 +98,7 @@ impl Store {
         self.write(LINEAGE, &lineage.encode())
     }
 
-    /// Reads the data folder's record of itself. A folder without one gets a new id.
+    /// Reads the file `folder`, with the data folder's random id. If the file is missing, creates it with a new id.
     pub(super) fn folder(&self) -> Result<Folder, Error> {
         if let Some(folder) = self.read(FOLDER, Folder::decode, "remove it, and start again")? {
             return Ok(folder);
@@ -135,22 +136,24 @@ impl Store {
         Ok(())
     }
 
-    /// Notes that the replica of this membership has made its folders.
+    /// Records in the file `started` that the replica of this membership has made its folders, so that a later start
+    /// notices if they are missing.
     pub(super) fn note_start(&self, membership: u64) -> Result<(), Error> {
         if self.started()? >= Some(membership) {
             return Ok(());
         }
-        // Sync the folders, because one may hold only its lock file so far, and a loss of power must not leave it
-        // empty.
+        // Sync the journal and checkpoint folders first, because one may hold only its lock file so far, and a loss of
+        // power must not leave it empty.
         for part in self.parts(membership) {
             DirDisk::open_shared(part).and_then(|disk| disk.sync_names()).map_err(Error::node)?;
         }
         self.write(STARTED, &membership.to_be_bytes())
     }
 
-    /// Whether the group of this membership is known to have made a decision. The journal's owner note is written with
-    /// the first decision, and stays when the journal is set aside. A recorded start would not prove that: the members
-    /// of a new group may restart before they have founded it.
+    /// Whether the group of this membership is known to have made a decision. The proof is the note in the journal's
+    /// folder that names the journal's owner. It is written with the first decision, and stays when the journal is set
+    /// aside. That the replica has started would prove nothing: the members of a new group may restart before they have
+    /// founded it.
     pub(super) fn has_decided(&self, membership: u64) -> Result<bool, Error> {
         let dir = self.group_dir(membership).join(JOURNAL);
         if !presence::exists(&dir).map_err(Error::node)? {
@@ -224,7 +227,7 @@ impl Store {
         self.0.root().join(format!("{GROUP}{membership}"))
     }
 
-    /// The founding state of this membership, unless it is missing or damaged.
+    /// The stored state with which this membership begins, unless it is missing or damaged.
     pub(super) fn read_founding(&self, membership: &Membership) -> Result<Option<StoredFounding>, Error> {
         if !presence::exists(&self.founding_dir(membership)).map_err(Error::node)? {
             return Ok(None);
@@ -241,7 +244,8 @@ impl Store {
         Ok(StoredFounding { membership: image.membership().number(), manifest, checkpoints })
     }
 
-    /// Verifies the stored state, if there is one, and keeps only its manifest.
+    /// Opens the folder with a membership's initial state, and verifies that state if there is one. Only its manifest
+    /// (size and chunk digests) stays in memory.
     fn open_founding(&self, membership: &Membership) -> Result<(CheckpointStore, Option<Manifest>), Error> {
         let disk = DirDisk::open_shared(self.founding_dir(membership)).map_err(Error::node)?;
         let (checkpoints, opened, _) =
@@ -254,7 +258,8 @@ impl Store {
         self.0.root().join(format!("{FOUNDING}{}", membership.number()))
     }
 
-    /// Removes the founding states, or the groups, of the memberships before this one.
+    /// Removes the folders `{prefix}N` for all membership numbers `N` below this one: either their initial states, or
+    /// their journals and checkpoints.
     pub(super) fn remove_before(&self, prefix: &str, membership: u64) {
         let is_before = |name: &str| name.strip_prefix(prefix)?.parse().ok().filter(|it: &u64| *it < membership);
         for entry in std::fs::read_dir(self.0.root()).into_iter().flatten().flatten() {
@@ -284,5 +289,5 @@ const FOLDER: &str = "folder";
 const STARTED: &str = "started";
 const FORMAT: [u8; 4] = 1_u32.to_be_bytes();
 
-/// The instance under which a founding state is stored as a checkpoint. The number is arbitrary.
+/// The instance under which a membership's initial state is stored as a checkpoint. The number is arbitrary.
 const INSTANCE: InstanceId = InstanceId(1);

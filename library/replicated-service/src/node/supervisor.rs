@@ -59,7 +59,8 @@ impl Running {
         let first = lineage.get(0).unwrap_or(lineage.newest()).clone();
         let threads = std::thread::available_parallelism().map_or(1, |count| count.get().min(POOL_THREADS_MAX));
         let pool = |name, threads| WorkPool::start(name, threads, POOL_JOBS_MAX).map_err(Error::node);
-        // One member may occupy `threads` threads of the members' pool, and one more stays free for the others.
+        // The pool for members has one extra thread: one member may occupy `threads` of them, and the last stays free
+        // for the other members.
         let (client_pool, member_pool) = (pool("clients", threads)?, pool("members", threads + 1)?);
         let meshes = MeshAcceptor::new();
         if drops_unconfirmed {
@@ -69,7 +70,8 @@ impl Running {
         let (shown, group, founding) =
             (watch::Sender::new(lineage.clone()), watch::Sender::default(), watch::Sender::default());
         let (runtime, stop) = (tokio::runtime::Handle::current(), CancellationToken::new());
-        // A start that is given up must end the fill, for which the replica's tasks may be waiting.
+        // If this start is abandoned, cancel the download of the storage from other members, for which the replica's
+        // tasks may be waiting.
         let giving_up = stop.clone().drop_guard();
         let filler = Filler { key: key.clone(), lineage: shown.subscribe(), runtime, stop, stalls: Arc::default() };
         let execution = Arc::new(Execution::start(service, first, Arc::clone(&peers), filler)?);
@@ -86,7 +88,8 @@ impl Running {
             let (supervisor, mut steps) =
                 Supervisor::recover(me, Found { lineage, folder, founding, has_previous_group })
                     .map_err(|stranded| Error::node(format_args!("{}: {stranded}", data_dir.display())))?;
-            // The node listens before a replica replays its journal, because the replay may wait for a long fill.
+            // The node listens before a replica replays its journal, because the replay may wait for a long download of
+            // the storage.
             let first_start = steps.iter().position(|step| matches!(step, Step::Start(..)));
             let later = steps.split_off(first_start.unwrap_or(steps.len()));
             parts.perform_all(steps).await?;
@@ -122,7 +125,8 @@ impl Running {
     /// Runs until `stop` or a failure, and then ends everything.
     pub(super) async fn run(mut self, stop: &CancellationToken) -> Result<(), Halt> {
         let outcome = loop {
-            // Only the waiting is cancelled: a step that writes to the folder must not outlive the node.
+            // `stop` cancels only the wait for the next steps, never a step. A cancelled write to the data folder would
+            // go on in the background and outlive the node.
             let performed = match stop.run_until_cancelled(self.next_steps()).await {
                 None => break Ok(()),
                 Some(Ok(steps)) => self.parts.perform_all(steps).await.map_err(Halt::Failed),
@@ -173,7 +177,7 @@ fn warn_of_old_replica(error: &Error) {
 }
 
 impl Parts {
-    /// Finds the newest intact founding state, for [`Found::founding`].
+    /// Finds the intact initial state of the newest membership, or else of the one before, for [`Found::founding`].
     async fn load_founding(&self, lineage: &Lineage) -> Result<Option<(u64, Founding)>, Error> {
         for membership in lineage.last_two().cloned().collect::<Vec<_>>() {
             let number = membership.number();
@@ -212,7 +216,8 @@ impl Parts {
                 self.start(&membership, Some(self.beginning(founding)?)).await?;
                 self.store.blocking(move |store| store.note_start(membership.number())).await?;
             }
-            // A failure is only logged: a crash may have left half of the old replica's folder.
+            // A failure to start the previous membership's replica is only logged. The node does not need that replica,
+            // and a crash may have left half of its folder.
             Step::Assist(membership) => _ = self.start(&membership, None).await.inspect_err(warn_of_old_replica),
             Step::Serve(membership) => {
                 shared.group.send_replace(self.replicas.get(&membership).map(|replica| Arc::clone(&replica.group)));

@@ -1,4 +1,5 @@
-//! Chooses which version of the storage to ask the members to copy, so that busy members all copy the same version.
+//! Chooses which version of a service's on-disk storage a lagging member asks the others to copy, so that busy members
+//! all copy the same version.
 //!
 //! The members must not have passed that version when they are asked, and they wait only two seconds to reach it. A
 //! member that hangs makes the last answers older than that. So the choice extrapolates from the age of the answers and
@@ -17,8 +18,9 @@ pub struct CopyVersionEstimate {
 }
 
 impl CopyVersionEstimate {
-    /// Records a round of requests. `reached` is the time at which enough members had offered a copy, and the version
-    /// that enough had reached. `None` if too few offered one.
+    /// Records one round of asking all members for a copy of their storage. `reached` is the time at which enough
+    /// members had offered a copy, and the storage version that enough of them had reached. It is `None` if too few
+    /// offered a copy.
     pub fn on_round(&mut self, reached: Option<(Time, u64)>) {
         (self.first, self.last) = (reached.and(self.first).or(reached), reached);
         self.rounds += 1;
@@ -35,9 +37,11 @@ impl CopyVersionEstimate {
     }
 }
 
-/// How far ahead in time to aim: half of the time for which a member waits for a version. Every other round uses most
-/// of that time, because one source may trail another.
+/// How far into the future the storage version is extrapolated, in alternating rounds. A member waits two seconds to
+/// reach a requested version. One round uses half of that time, and the next uses most of it, because one member may
+/// trail another.
 const LEADS: [Duration; 2] = [Duration::from_secs(1), Duration::from_millis(1750)];
 
-/// How many versions ahead to aim until the speed at which versions rise is known.
+/// How many storage versions beyond the last reported one are requested, until the speed at which versions rise is
+/// known.
 const GUESSED_LEAD: u128 = 32;

@@ -17,8 +17,8 @@ pub struct SnapshotGroups<'a> {
 
 impl<'a> SnapshotGroups<'a> {
     /// Groups the members by their `answers`, which come from [`encode`] and are in the order of the members. The
-    /// members are at different checkpoints, so this takes a checkpoint that shows a split, or else the one that most
-    /// members have.
+    /// members are at different checkpoints, so this takes a checkpoint on which no quorum can agree, or else the one
+    /// that most members have.
     #[must_use]
     pub fn of(membership: &'a Membership, answers: &[Option<Bytes>]) -> Self {
         let mut checkpoints = BTreeMap::<InstanceId, BTreeMap<&[u8], Voters>>::new();
@@ -33,7 +33,7 @@ impl<'a> SnapshotGroups<'a> {
     }
 
     /// Whether no set of members with equal snapshots is a quorum, even together with all that have not answered. So
-    /// `f` faulty members cannot fake a split.
+    /// `f` faulty members cannot make this true by lying.
     #[must_use]
     pub fn is_split(&self) -> bool {
         let may_be_quorum =

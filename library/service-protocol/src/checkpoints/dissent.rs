@@ -5,12 +5,13 @@ use std::collections::BTreeMap;
 use mod_smart::{InstanceId, ReplicaId, View};
 
 /// Tracks which members have signed a state other than the quorum's since the last stable checkpoint. If more than `f`
-/// have, the group has two histories, and no quorum may ever sign the state that would stop this member.
+/// have, the group has two histories, and no quorum may ever sign the state that would show this member its divergence
+/// and so make it stop.
 #[derive(Debug)]
 pub struct DivergenceTracker {
     stable: Option<InstanceId>,
-    /// The divergence counts when `stable` was first seen. Only later reports count, because members that fail and are
-    /// repaired one after another must not add up.
+    /// Each member's count of divergences at the time when the stable checkpoint was first seen. Only later divergences
+    /// count, because members that fail and are repaired one after another must not add up.
     before: Divergences,
 }
 

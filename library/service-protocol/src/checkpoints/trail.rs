@@ -1,9 +1,9 @@
 //! Compares the states of members between checkpoints.
 //!
 //! A decision does not name the decisions before it. So a member with a different past follows the group's decisions,
-//! votes, and executes them on a state that nobody shares. Each member therefore keeps a footprint of its state after
-//! each of its last decisions. A member's question names its last position, and the other member answers with the
-//! latest footprint that both have reached.
+//! votes, and executes them on a state that nobody shares. Each member therefore keeps a footprint (a cheap digest) of
+//! its state after each of its last decisions. When it asks another member, it names its own last decision, and gets
+//! the footprint of the latest decision that both have executed.
 
 use std::collections::VecDeque;
 
@@ -35,7 +35,8 @@ impl Footprint {
     }
 }
 
-/// The last footprints of a member since its state was restored, in rising order.
+/// A member's footprints (digests of its state) after its last decisions, oldest first. A restore of the state empties
+/// the list.
 #[derive(Debug, Default)]
 pub struct RecentFootprints(VecDeque<Footprint>);
 
@@ -56,7 +57,8 @@ impl RecentFootprints {
         self.0.back().map(|last| last.position).unwrap_or_default()
     }
 
-    /// The latest footprint at or before `end`: the answer for a member whose own trail ends there.
+    /// The latest state footprint at or before the position `end`. It is sent to a member whose own last footprint is
+    /// at `end`.
     #[must_use]
     pub fn up_to(&self, end: Position) -> Option<Footprint> {
         self.0.get(self.0.partition_point(|it| it.position <= end).checked_sub(1)?).copied()
@@ -71,7 +73,7 @@ impl RecentFootprints {
 }
 
 /// Whether a correct member's state differs from this member's, and no quorum is known to share this member's state.
-/// `alike` includes this member itself.
+/// `alike` are the members with an equal state, including this one, and `unlike` those with a different state.
 ///
 /// A difference does not tell which member is right, so it is no reason to stop.
 #[must_use]

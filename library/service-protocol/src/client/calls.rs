@@ -1,4 +1,5 @@
-//! A client's ordered operations: one call is in flight, and the others gather for the next.
+//! A client's ordered operations: one call (a signed batch of operations) is in flight, and later operations gather for
+//! the next call.
 //!
 //! So under load one signature covers many operations, the operations keep their order, and a member needs to remember
 //! only the last reply.
@@ -25,8 +26,9 @@ pub(super) struct Calls {
     waiting: VecDeque<(Ticket, Operation)>,
     reads: PinnedReads,
     flight: Option<Flight>,
-    /// Whether the members remember different replies to the last call. Their checkpoints then differ until the next
-    /// call.
+    /// Whether correct members gave different replies to this client's last call (batch of operations). They store that
+    /// reply, so their checkpoints differ until another call replaces it. The client therefore sends one, even if it is
+    /// empty.
     has_split: bool,
     /// The number of the last call.
     number: u64,
@@ -34,24 +36,26 @@ pub(super) struct Calls {
     sequence: Sequence,
     /// The lowest open session that each member has reported since the current session began.
     open_sessions: Tally<SessionId>,
-    /// How many calls the service has executed at least.
+    /// A lower bound on how many calls (batches of operations, of all clients) the service has executed.
     executed: u64,
     responders: Responders,
     /// The members that were told to send replies only when asked.
     unsubscribed: Voters,
 }
 
-/// The call that is in flight.
+/// The batch of operations that is in flight, with the replies so far.
 struct Flight {
     call: Call,
     tickets: Vec<Ticket>,
-    /// The value of [`Calls::executed`] when this call began.
+    /// A lower bound on how many calls of all clients the service had executed when this call began.
     since: u64,
-    /// The sealed request that carries the call. `None` while the call needs a new request.
+    /// The signed consensus request that carries this batch of operations. `None` while a new request must be signed
+    /// for it.
     request: Option<Bytes>,
     round: Round,
     replies: Tally<Bytes>,
-    /// The members that were sent the request because they began to serve, since it was last sent to all.
+    /// The members that were sent the request individually, because they began to take requests after it was last sent
+    /// to all.
     caught_up: Voters,
     resend_at: Time,
     pause: Duration,
@@ -78,7 +82,7 @@ impl Calls {
         self.waiting.push_back((ticket, operation));
     }
 
-    /// Pins a read to the next call.
+    /// Queues a read that members answer right after they execute this client's next ordered request.
     pub(super) fn push_read(&mut self, ticket: Ticket, operation: Bytes) {
         self.reads.push(ticket, operation);
     }
@@ -123,7 +127,8 @@ impl Calls {
     }
 
     pub(super) fn poll(&mut self, now: Time, membership: &Membership, serving: Voters, outputs: &mut Vec<Output>) {
-        // Wait until members serve under this membership. It may be outdated, and a later one may admit the client.
+        // Fail the operations of a client that is not admitted only once enough members serve under the client's
+        // membership. That membership may be outdated, and a later one may admit the client.
         if !membership.admits(self.credentials.introduction.client) && membership.view().is_believable(serving) {
             let sent = self.flight.take().into_iter().flat_map(|flight| flight.tickets);
             outputs.extend(sent.map(|ticket| Output::Done(ticket, Err(Failure::Forgotten))));
@@ -148,7 +153,8 @@ impl Calls {
                 sequence: self.sequence,
             };
             let request = Request { id, body: flight.call.encode() }.seal(membership.view().group(), &**key);
-            // The pause follows the measured latency, so that a busy group does not get each request twice.
+            // The pause before resending follows the measured latency, so that a busy group does not get each request
+            // twice.
             let pause = self.responders.timeout().max(RESEND_PAUSE_MIN);
             (flight.request, flight.pause) = (Some(request.bytes().clone()), pause);
         } else if now >= flight.resend_at {
@@ -160,8 +166,8 @@ impl Calls {
         self.resend(serving, membership.number(), outputs);
     }
 
-    /// Subscribes to, or unsubscribes from, members' replies when a new call has other responders or the replies are
-    /// late.
+    /// Tells members to start or stop sending replies. Only the members chosen for the request in flight should reply,
+    /// and all members once those replies are late.
     fn subscribe(&mut self, now: Time, view: &View, serving: Voters, outputs: &mut Vec<Output>) {
         let Some(Flight { round, call, .. }) = &mut self.flight else { return };
         if round.widens_at.is_some_and(|at| at <= now) {
@@ -178,8 +184,8 @@ impl Calls {
             .extend(news.into_iter().filter(|(to, _)| !to.is_empty()).map(|(to, message)| Output::Send(to, message)));
     }
 
-    /// Sends the request in flight to a member that has begun to serve, but only once. A faulty member can announce
-    /// that without end, and the request may be large.
+    /// Sends the request in flight to a member that has announced that it takes requests, but only once between two
+    /// resends to all. A faulty member can repeat that announcement without end, and the request may be large.
     pub(super) fn on_serving(&mut self, member: ReplicaId, membership: u64, outputs: &mut Vec<Output>) {
         if self.flight.as_mut().is_some_and(|flight| flight.caught_up.insert(member)) {
             self.resend([member].into_iter().collect(), membership, outputs);
@@ -238,8 +244,9 @@ impl Calls {
         };
         self.responders.on_result(now, &round, replies.saying(&outcome));
         self.reads.on_call_ended(now);
-        // The reply may be to an earlier request for this call. If no member has the last request, the session has a
-        // gap at which its window would stop, so a new session begins.
+        // The operations were sent in several requests, and the reply may be to an earlier one. If no member has the
+        // last request, the session's sequence numbers have a gap that would block later requests. So begin a new
+        // session.
         if call.repeated_since.is_some() {
             self.credentials.session = self.credentials.session.next();
             self.begin_session();
@@ -264,10 +271,12 @@ impl Calls {
     }
 
     pub(super) fn on_moved(&mut self, now: Time, view: &View) {
-        // A number that the old group has demanded may be too high for the new one.
+        // Cap the session number, because one that the old membership's group has demanded may be too high for the new
+        // group.
         self.credentials.session = self.credentials.session.min(SessionId(mod_smart::limits::SESSION_LEAP_MAX));
         self.begin_session();
-        // The pinned reads start again, because their answers so far came from the old members.
+        // The reads that wait for an ordered request start again, because their answers so far came from the old
+        // members.
         self.reads.take().into_iter().for_each(|(ticket, operation)| self.reads.push(ticket, operation));
         (self.responders, self.unsubscribed) = (Responders::new(view, self.credentials.caller), Voters::NONE);
         if let Some(flight) = &mut self.flight {
@@ -275,8 +284,8 @@ impl Calls {
         }
     }
 
-    /// Starts a new session. The call in flight gets a new request and is marked as repeated, because its old request
-    /// will not be executed any more, and may have been already.
+    /// Starts a new session. The batch of operations in flight gets a new request and is marked as repeated, because
+    /// its old request will not be executed any more, and may have been already.
     fn begin_session(&mut self) {
         (self.sequence, self.open_sessions) = (Sequence(0), Tally::default());
         if let Some(flight) = &mut self.flight {
@@ -285,7 +294,8 @@ impl Calls {
     }
 }
 
-/// The result of each operation of a call whose replies differ, so that one operation does not fail the others.
+/// The result of each operation in a batch to which the members gave different replies. Each result is compared
+/// separately, so that a disagreement about one operation does not fail the others.
 fn agreed_parts(view: &View, replies: &Tally<Bytes>, operations: usize) -> Vec<Result<Bytes, Failure>> {
     let decode = |(member, reply): (ReplicaId, &Bytes)| match Outcome::decode(reply.clone()) {
         Ok(Outcome::Results(results)) => Some((member, results)),

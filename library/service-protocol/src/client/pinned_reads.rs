@@ -1,4 +1,5 @@
-//! A client's [pinned reads](crate::pinned). Each needs `f + 1` equal answers, and is pinned to another call otherwise.
+//! A client's [pinned reads](crate::pinned), which members answer right after they execute one of the client's calls
+//! (ordered batches of operations). Each read needs `f + 1` equal answers, and is repeated with another call otherwise.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -16,7 +17,7 @@ use crate::tally::Tally;
 #[derive(Default)]
 pub(super) struct PinnedReads {
     waiting: VecDeque<(Ticket, Bytes)>,
-    /// The reads that await answers, by id. Reads of later calls have higher ids.
+    /// The reads that await answers, by id. Ids rise in the order of sending.
     open: BTreeMap<u64, Read>,
     last_id: u64,
 }
@@ -26,15 +27,15 @@ struct Read {
     operation: Bytes,
     answers: Tally<Bytes>,
     declined: Voters,
-    /// When the read is given up. Set once its call has ended, because a member that executed the call before it got
-    /// the read never answers.
+    /// When the read times out and is sent again. Set once the ordered request that the read waits for has ended,
+    /// because a member that executed that request before it got the read never answers.
     deadline: Option<Time>,
 }
 
-/// What has become of a pinned read.
+/// How a read that was tied to an ordered request has ended.
 pub(super) enum End {
     Done(Ticket, Result<Bytes, Failure>),
-    /// A correct member cannot answer the read as a pinned one, so it must become an operation of a call.
+    /// A correct member has declined the read, so the client must send it as an ordered operation.
     Declined(Ticket, Bytes),
 }
 
@@ -47,7 +48,8 @@ impl PinnedReads {
         !self.waiting.is_empty()
     }
 
-    /// Pins waiting reads to a call that is about to be sent, as many as one call could hold.
+    /// Sends the waiting reads, to be answered once the call (ordered batch of operations) with the number `call` is
+    /// executed. That call is about to be sent. At most as many reads go out as one call could hold.
     pub(super) fn pin(&mut self, call: u64, members: Voters, outputs: &mut Vec<Output>) {
         let (first_id, mut bytes) = (self.last_id, 0);
         while bytes < CALL_BYTES_FULL
@@ -86,7 +88,7 @@ impl PinnedReads {
         self.open.values().next()?.deadline
     }
 
-    /// Queues the reads that have timed out, to be pinned to the next call.
+    /// Queues the reads that have timed out, so that they are sent again with the client's next ordered request.
     pub(super) fn poll(&mut self, now: Time) {
         while self.deadline().is_some_and(|deadline| deadline <= now)
             && let Some((_, read)) = self.open.pop_first()
@@ -102,5 +104,5 @@ impl PinnedReads {
     }
 }
 
-/// How long the answers to a pinned read may take after the replies to its call.
+/// How long the answers to a read may take after the replies to the ordered request to which the read is pinned.
 const TIMEOUT: Duration = Duration::from_secs(1);

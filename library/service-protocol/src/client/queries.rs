@@ -1,4 +1,5 @@
-//! A client's unordered reads. Each needs equal answers from a quorum, and is pinned to a call otherwise.
+//! A client's unordered reads. Each needs equal answers from a quorum. Otherwise it is repeated as a pinned read, which
+//! members answer right after they execute the client's next ordered request.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -78,8 +79,8 @@ impl Queries {
         self.deadlines.first().map(|(deadline, _)| *deadline)
     }
 
-    /// Sends the queries whose deadline has passed to the members not yet asked. Returns the queries that must be
-    /// pinned instead.
+    /// Sends the queries whose deadline has passed to the members not yet asked. Returns the queries that no quorum has
+    /// answered alike, which the client repeats together with an ordered request.
     pub(super) fn poll(
         &mut self,
         now: Time,
@@ -107,20 +108,20 @@ impl Queries {
         given_up
     }
 
-    /// Gives up all queries.
+    /// Abandons all open queries, and returns them so that they can be sent again.
     pub(super) fn into_open(self) -> impl Iterator<Item = (Ticket, Bytes)> {
         self.open.into_iter().map(|(ticket, query)| (ticket, query.operation))
     }
 }
 
 impl Query {
-    /// Until when the missing answers are worth waiting for.
+    /// Until when the answers that this query still lacks are worth waiting for.
     fn wait_until(&self, now: Time, view: &View) -> Time {
         if !self.can_agree(view) {
             now
         } else if view.is_all_correct(self.answers.heard()) {
-            // The remaining members may never answer. They get as long as the round has taken so far, or a quick
-            // Byzantine member could get every read pinned.
+            // The remaining members may never answer. They get as long as the query has taken so far. Otherwise a
+            // Byzantine member that quickly gives wrong answers could force every read onto the slower, ordered path.
             now.after(self.round.taken(now).max(GRACE_MIN))
         } else {
             now.after(TIMEOUT)

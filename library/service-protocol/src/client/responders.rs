@@ -9,16 +9,18 @@ use mod_smart::{ReplicaId, Time, View, Voters};
 
 use crate::identity::Caller;
 
-/// A client's preference among the members, for one kind of operation.
+/// Chooses which members a client asks for results, preferring those that have answered quickly. Ordered operations and
+/// queries each have their own instance.
 pub(super) struct Responders {
     /// The members, most preferred first. Different callers begin with different members, so that all share the work.
     order: Vec<ReplicaId>,
-    /// How long a result takes when all members are asked. Other rounds do not count, or a slow member would set its
-    /// own limit.
+    /// How long a result takes when all members are asked. Operations for which only some members are asked do not
+    /// count, or a slow member would set its own timeout.
     latency: Duration,
-    /// Whether the last measurement confirmed `latency`, and no round was late since. Until then all members are asked.
+    /// Whether the last measurement confirmed `latency`, and the chosen members have not been late since. While this is
+    /// false, every operation asks all members.
     is_measured: bool,
-    /// The number of rounds since all members were last asked.
+    /// How many operations in a row have asked only some of the members.
     narrow_rounds: u32,
 }
 
@@ -30,7 +32,7 @@ pub(super) struct Round {
     /// When the remaining members are asked too. `None` if they have been.
     pub(super) widens_at: Option<Time>,
     preferred: Voters,
-    /// Whether all serving members were asked from the beginning of the round.
+    /// Whether all serving members were asked from the beginning of the operation.
     is_survey: bool,
 }
 
@@ -41,7 +43,7 @@ impl Responders {
         Self { order, latency: Duration::ZERO, is_measured: false, narrow_rounds: 0 }
     }
 
-    /// Begins a round: chooses which of the `serving` members to ask.
+    /// Chooses which of the `serving` members to ask for the result of one operation.
     pub(super) fn begin(&mut self, now: Time, serving: Voters, is_enough: impl Fn(Voters) -> bool) -> Round {
         let mut preferred = Voters::NONE;
         for member in self.order.iter().filter(|member| serving.contains(**member)) {
@@ -60,8 +62,8 @@ impl Responders {
         self.latency * TIMEOUT_LATENCIES + NEGLIGIBLE
     }
 
-    /// Adds `members` to a round, and returns those that had not been asked. Later rounds ask all members, until the
-    /// latency has been measured again.
+    /// Adds `members` to those asked for one operation's result, and returns the ones that had not been asked. Later
+    /// operations ask all members, until the latency has been measured again.
     pub(super) fn widen(&mut self, round: &mut Round, members: Voters) -> Voters {
         self.is_measured = false;
         round.widens_at = None;
@@ -75,12 +77,12 @@ impl Responders {
         if round.is_survey {
             let was_late = taken > self.timeout();
             self.latency = taken.max((self.latency + taken) / 2);
-            // After one pause of the group, an inflated latency must not let a chosen member be that slow for hundreds
-            // of rounds.
+            // Trust the measured latency only if it is close to this result's. Otherwise one pause of the group would
+            // inflate it, and let a chosen member be that slow for hundreds of operations.
             self.is_measured = !was_late && self.latency <= taken * 2 + NEGLIGIBLE;
         }
-        // A negligible survey changes no preference, or all callers would flock to the members that are a few
-        // microseconds nearer.
+        // Keep the order of preference if all members were asked and the result came almost at once. Otherwise all
+        // clients would pick the same members, which are only a few microseconds nearer.
         if !round.is_survey || taken > NEGLIGIBLE {
             let has_failed = |member| round.preferred.contains(member) && !agreeing.contains(member);
             self.order.sort_by_key(|member| (!agreeing.contains(*member), has_failed(*member)));
@@ -94,10 +96,12 @@ impl Round {
     }
 }
 
-/// After so many rounds all members are asked once, to find quicker ones and to measure the latency.
+/// After this many operations that asked only some members, all members are asked once, to find quicker ones and to
+/// measure the latency.
 const NARROW_ROUNDS_MAX: u32 = 64;
 
-/// The chosen members are late after this many times the measured latency, plus [`NEGLIGIBLE`].
+/// The members that were asked for a result count as late after this many times the measured latency, plus
+/// [`NEGLIGIBLE`].
 const TIMEOUT_LATENCIES: u32 = 3;
 
 /// The cap on a measured latency. A result that took longer has met an outage, and says nothing about the next result.

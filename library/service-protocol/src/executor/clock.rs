@@ -1,4 +1,4 @@
-//! The agreed time and the seed of random numbers, from the readings that members order.
+//! The agreed time and the seed of random numbers, computed from the clock readings that members submit for ordering.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ use crate::command::Reading;
 pub(super) struct Clock {
     micros: u64,
     seed: [u8; 32],
-    /// The highest reading of each member.
+    /// The highest clock reading of each member, in microseconds since 1970.
     readings: BTreeMap<ReplicaId, u64>,
 }
 

@@ -53,7 +53,7 @@ impl Image {
         self.head.delivered
     }
 
-    /// The last data folder that this member is known to have had.
+    /// The random id of the last data folder that this member is known to have had.
     #[must_use]
     pub fn folder_of(&self, member: PublicKey) -> Option<FolderId> {
         self.head.folders.get(&member).copied()
@@ -79,7 +79,8 @@ impl Image {
         Snapshot { pieces, chunking: Chunking::ByPiece }
     }
 
-    /// Decodes an image from the concatenation of these pieces. A page is copied only if it spans several pieces.
+    /// Decodes the replicated state from the concatenation of these pieces. A page is copied only if it spans several
+    /// pieces.
     ///
     /// # Errors
     /// The pieces are not an image, or are an image of a later release.

@@ -1,4 +1,5 @@
-//! The last reply to each caller, so that a call that comes again is answered and not executed.
+//! The last reply to each caller (connected client), so that a call (batch of operations) that comes again is answered
+//! and not executed.
 //!
 //! The consensus orders a *request* at most once. But a caller puts its call into a new request when its session has
 //! ended or the membership has changed, without knowing whether the first request was executed. This table detects such
@@ -15,13 +16,16 @@ use crate::limits::{CALLERS_MAX, REMEMBERED_BYTES_MAX};
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Replies {
-    /// How many calls have been recorded. An entry's *place* is this count right after its call.
+    /// How many calls (batches of operations) of all clients have been recorded. The value of this counter right after
+    /// a call is the key of that call's entry, called its *place*.
     calls: u64,
-    /// The place of the newest entry that was evicted.
+    /// The value of the call counter at the newest stored reply that was evicted. A call that was first sent before
+    /// then may have been executed and forgotten.
     evicted: u64,
     entries: BTreeMap<u64, Entry>,
     places: BTreeMap<Caller, u64>,
-    /// The places of the entries that still have their results. `bytes` is the total size of those results.
+    /// The keys of the stored replies whose results have not been dropped for space. `bytes` is the total size of those
+    /// results.
     with_results: BTreeSet<u64>,
     bytes: usize,
 }
@@ -30,17 +34,20 @@ pub(super) struct Replies {
 struct Entry {
     peer: Peer,
     number: u64,
-    /// Whether this call is known to be the caller's latest. If not, an evicted entry may have had a higher number.
+    /// Whether this call is known to be the client's latest. If not, a reply that was evicted from the table may have
+    /// been to a call with a higher number.
     is_certain: bool,
-    /// The encoded outcome of the call. Empty once the outcome is forgotten.
+    /// The encoded results of the client's last batch of operations. Empty once they have been dropped for space, or if
+    /// they are unknown.
     outcome: Bytes,
 }
 
-/// What to do with a call.
+/// Whether a decided batch of operations must be executed, or has been executed before.
 pub(super) enum Verdict {
     New,
     Executed,
-    /// The caller's entry may have been evicted, so the call may have been executed already.
+    /// The client's last reply may have been evicted from the table, so these operations may have been executed
+    /// already.
     Doubtful,
 }
 
@@ -67,7 +74,8 @@ impl Replies {
         Some(entry.outcome.clone())
     }
 
-    /// Replaces the caller's entry. A [`Verdict::Doubtful`] call has no outcome.
+    /// Stores the reply to a client's latest batch of operations, in place of its previous one. `outcome` is `None` for
+    /// a [`Verdict::Doubtful`] batch, which was not executed now.
     pub(super) fn remember(&mut self, peer: Peer, number: u64, outcome: Option<Bytes>) {
         if let Some(&place) = self.places.get(&peer.caller) {
             self.remove(place);
@@ -125,7 +133,7 @@ impl Replies {
         reader.list(CALLERS_MAX, 85, |reader| {
             let (place, caller, client) = (reader.u64()?, Caller(reader.array()?), PublicKey(reader.array()?));
             let (number, is_certain) = (reader.u64()?, reader.bool()?);
-            // A copy, so that one entry does not pin the results of all others.
+            // Copy the results, so that one stored reply does not keep the buffer with all the others in memory.
             let outcome = Bytes::copy_from_slice(&reader.bytes()?);
             replies.insert(place, Entry { peer: Peer { caller, client }, number, is_certain, outcome });
             Ok(())

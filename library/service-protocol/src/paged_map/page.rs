@@ -15,13 +15,13 @@ pub(super) struct Page {
     encoded: Bytes,
     /// Where each entry of `encoded` begins.
     offsets: Vec<u32>,
-    /// The writes since the page was encoded, which take precedence over `encoded`. `None` is a removal.
+    /// The writes since the page was encoded, which take precedence over the encoded entries. `None` is a removal.
     writes: BTreeMap<Bytes, Option<Bytes>>,
-    /// The memory of the writes and of the entries that they replace.
+    /// The memory that the writes since the last encoding take, plus that of the entries that they replace.
     waste: usize,
-    /// The size of the encoding with the writes applied.
+    /// The size that the page has once it is encoded with its pending writes.
     bytes: usize,
-    /// The lowest key with the writes applied.
+    /// The page's lowest key, taking its pending writes into account.
     first: Bytes,
 }
 
@@ -103,13 +103,13 @@ impl Page {
         }
     }
 
-    /// The encoding with the writes applied.
+    /// Encodes the page's pending writes, and returns the page's bytes.
     pub(super) fn encoded(&mut self) -> Bytes {
         self.apply_writes();
         self.encoded.clone()
     }
 
-    /// Halves the page until each part is within the limit or a single entry. An empty page has no parts.
+    /// Halves the page until each part is within `limit` bytes or a single entry. An empty page has no parts.
     pub(super) fn split(self, limit: usize) -> Vec<Self> {
         let (entries, mut parts): (Vec<_>, _) = (self.entries().collect(), Vec::new());
         match entries.len() {
@@ -146,7 +146,7 @@ impl Page {
         }
     }
 
-    /// The entries with the writes applied, in order.
+    /// The page's entries in the order of their keys, taking its pending writes into account.
     fn entries(&self) -> impl Iterator<Item = Entry<'_>> {
         let mut encoded = self.offsets.iter().map(|offset| self.entry(*offset)).peekable();
         let mut writes = self.writes.iter().map(|(key, value)| (&key[..], value.as_deref())).peekable();
@@ -165,8 +165,8 @@ impl Page {
         read(&self.encoded[offset as usize..]).expect("the offsets are those of whole entries")
     }
 
-    /// Turns a slice of `encoded` into an owned value. A small value is copied, because a result that is kept must not
-    /// keep its page in memory.
+    /// Turns a slice of the encoded page into an owned value. A small value is copied, because a result that is kept
+    /// must not keep its page in memory.
     fn detach(&self, value: &[u8]) -> Bytes {
         if value.len() < self.encoded.len() / 2 { Bytes::copy_from_slice(value) } else { self.encoded.slice_ref(value) }
     }
@@ -187,5 +187,6 @@ const fn size((key, value): Entry) -> usize {
 /// Roughly the memory of a write besides its key and value.
 const WRITE_BYTES: usize = 128;
 
-/// Below this much waste even a small page is not encoded again.
+/// A page is not encoded again while its pending writes, and the entries that they replace, take at most this much
+/// memory.
 const WASTE_BYTES_FREE: usize = 4 << 10;

@@ -1,9 +1,10 @@
 //! Decides which PostgreSQL cluster a replica starts, and which it may delete.
 //!
 //! An empty member folder asks for new tables, but it may only be a volume that is not mounted. So the new cluster is
-//! on trial until the group has shown the history of the old tables: it belongs to the new member folder, and a start
-//! with any other member folder puts the old cluster back. An operator may have renamed the clusters meanwhile, so the
-//! cluster on trial and the new member folder both get a mark file of the same name.
+//! on trial until the group's state proves to be of the same history of commits as the old tables. Until then the new
+//! cluster belongs to the new member folder, and a start with any other member folder puts the old cluster back. An
+//! operator may have renamed the clusters meanwhile, so the cluster on trial and the new member folder both get a mark
+//! file of the same name.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
@@ -19,17 +20,19 @@ use super::{FORMAT_FILE, write_atomically};
 /// only an operator deletes it.
 pub(super) const REPLACED: &str = "data.replaced-";
 
-/// The file that exists during a trial. It names the cluster that is set aside, and the trial's mark file.
+/// The file that exists while a new cluster is on trial, so that the old one may still be put back. It names the old
+/// cluster's folder, and the marker file that the new cluster and the new member folder both have.
 const TRIAL_FILE: &str = "trial";
 
 /// The file that exists while a cluster is being created.
 const UNFINISHED_FILE: &str = "unfinished";
 
-/// Lines in the settings by which a cluster of release 23865a62 is recognised. That release rebuilt its cluster at each
-/// start.
+/// Lines in `postgresql.auto.conf` by which a cluster of release 0.2.0 is recognised. That release rebuilt its cluster
+/// at each start.
 const FORMER_SETTINGS: &str = "\nlisten_addresses = ''\nfsync = off\nfull_page_writes = off\n";
 
-/// Fails if the cluster has no format file and may hold data, because a start replaces a cluster without that file.
+/// Fails if the cluster lacks the file `steeldb-format` and may hold data, because a start replaces a cluster without
+/// that file.
 pub(super) fn check_origin(folder: &Path) -> Result<()> {
     let data = folder.join("data");
     for name in [FORMAT_FILE, UNFINISHED_FILE] {
@@ -76,14 +79,15 @@ pub(super) fn begin_making(folder: &Path) -> Result<()> {
     let data = folder.join("data");
     write_atomically(&folder.join(UNFINISHED_FILE), &[])?;
     if data.exists() {
-        // Remove the format file first, so that the remains after a crash do not pass for a complete cluster.
+        // Remove the file `steeldb-format` first, so that the remains after a crash do not pass for a complete cluster.
         remove(folder, FORMAT_FILE)?;
         fs::remove_dir_all(&data).with_context(|| format!("cannot delete {}", data.display()))?;
     }
     Ok(())
 }
 
-/// Marks the cluster that is being made, if it is on trial.
+/// If the cluster that is being made replaces one that may still be put back, writes the marker file that allows
+/// deleting the new cluster in that case.
 pub(super) fn mark_if_on_trial(folder: &Path) -> Result<()> {
     read_trial(folder)?.map_or(Ok(()), |(_, mark)| write_atomically(&folder.join("data").join(mark), &[]))
 }
@@ -93,7 +97,7 @@ pub(super) fn is_unfinished(folder: &Path) -> bool {
     folder.join(UNFINISHED_FILE).exists()
 }
 
-/// Records that the new cluster is complete. Call this once it has its format file.
+/// Records that the new cluster is complete. Call this once it has its file `steeldb-format`.
 pub(super) fn end_making(folder: &Path) -> Result<()> {
     remove(folder, UNFINISHED_FILE)
 }
@@ -107,7 +111,8 @@ pub(super) fn begin_trial(folder: &Path, member: &Path) -> Result<PathBuf> {
     let (name, mut random) = (name.context("too many clusters are set aside")?, [0; 16]);
     aws_lc_rs::rand::fill(&mut random).ok().context("the system gives no random bytes")?;
     let (aside, mark) = (folder.join(&name), format!("new-tables-{:032x}", u128::from_be_bytes(random)));
-    // Write the mark last, so that the next start undoes these steps if a crash interrupts them.
+    // Write the marker file into the member's folder last. Without it, the next start puts the old cluster back, which
+    // undoes these steps after a crash.
     write_atomically(&folder.join(TRIAL_FILE), format!("{name} {mark}").as_bytes())?;
     fs::rename(folder.join("data"), &aside).and_then(|()| sync(folder))?;
     private::create(&member.join(mark))
@@ -122,8 +127,8 @@ pub(super) fn begin_trial(folder: &Path, member: &Path) -> Result<PathBuf> {
 }
 
 /// Puts the old cluster back, unless `member` is the folder for which it was set aside. The present cluster is deleted
-/// only if it is on trial, and so has no commit that the others lack, or if it has no format file, and so has passed
-/// [`check_origin`]. Any other cluster stays where it is.
+/// only if it has the marker of a provisional replacement, and so has no commit that the others lack, or if it lacks
+/// the file `steeldb-format`, and so has passed [`check_origin`]. Any other cluster stays where it is.
 pub(super) fn undo_other_trial(folder: &Path, member: &Path) -> Result<()> {
     let Some((aside, mark)) = read_trial(folder)? else { return Ok(()) };
     let has = |place: &Path, name: &str| {
@@ -142,7 +147,8 @@ pub(super) fn undo_other_trial(folder: &Path, member: &Path) -> Result<()> {
     end_trial(folder)
 }
 
-/// The path of the cluster that is set aside, and the name of the mark file. `None` outside a trial.
+/// The path of the old cluster that is set aside, and the name of the marker file of its provisional replacement.
+/// `None` if no replacement is provisional.
 fn read_trial(folder: &Path) -> Result<Option<(PathBuf, String)>> {
     let path = folder.join(TRIAL_FILE);
     let names = match fs::read_to_string(&path) {
@@ -153,7 +159,7 @@ fn read_trial(folder: &Path) -> Result<Option<(PathBuf, String)>> {
     Ok(Some((folder.join(name), mark.to_owned())))
 }
 
-/// Ends the trial, so that the present cluster stays.
+/// Makes the present cluster final, so that no later start puts the cluster that was set aside back.
 pub(super) fn end_trial(folder: &Path) -> Result<()> {
     remove(folder, TRIAL_FILE)
 }

@@ -19,11 +19,12 @@ pub const EXPORT: &str = "steeldb export";
 pub enum Role {
     /// The superuser. It never runs a client's text.
     Owner,
-    /// Applies effects, with triggers off. No timeout may end it, and it is never the victim of a deadlock.
+    /// Applies the changes of ordered commits to the tables, with triggers off. No timeout may end such a connection,
+    /// and it is never the victim of a deadlock.
     Apply,
-    /// Runs the ordered statements of release 23865a62. Like [`Role::Apply`], it is never the victim of a deadlock.
+    /// Runs the ordered statements of release 0.2.0. Like [`Role::Apply`], it is never the victim of a deadlock.
     Ordered,
-    /// Runs a transaction that is not ordered, and never commits.
+    /// Runs a transaction before it is ordered, to compute its answers and changes. Such a connection never commits.
     Speculative,
     /// Reads the database for another member.
     Export,
@@ -110,8 +111,8 @@ impl Connection {
         }
     }
 
-    /// Queues a step and a Sync. A step without parameters or semicolons is sent as a simple query, which costs
-    /// PostgreSQL less and cannot hold several statements either.
+    /// Queues a client's statement and a Sync message. A statement without parameters or semicolons is sent as a simple
+    /// query, which costs PostgreSQL less and cannot hold several statements either.
     pub fn queue_single(&mut self, step: &Step) {
         if step.is_plain() && !step.sql.contains([';', '$']) {
             return self.queue_query(&step.sql);

@@ -19,8 +19,8 @@ pub struct AdvisoryLock {
 /// The complete set of advisory locks that a connection is to hold.
 #[derive(Clone, PartialEq, Message)]
 pub struct Holding {
-    /// The connection's number as a holder, or `None` if it has no locks yet. Holders and transactions never share a
-    /// number.
+    /// The number under which the connection holds its locks, or `None` if it has no locks yet. Lock holders and
+    /// transactions never share a number.
     #[prost(uint64, optional, tag = "1")]
     pub holder: Option<u64>,
     #[prost(message, repeated, tag = "2")]
@@ -30,7 +30,8 @@ pub struct Holding {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LockRefusal {
     Held,
-    /// The lock is held only by connections whose proxies are silent. A few seconds will tell whether those are gone.
+    /// The lock is held only by connections whose proxies have stopped renewing it. Within seconds it is either renewed
+    /// or released.
     Expiring,
     TooMany,
     /// The locks that the connection had have expired.

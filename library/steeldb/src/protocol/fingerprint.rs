@@ -1,8 +1,9 @@
-//! The hash of an answer, by which replicas confirm what the master has said.
+//! The hash of an answer, by which other replicas confirm the answer of the master, the replica that ran the statement
+//! first.
 //!
 //! Unordered rows are hashed one by one and the hashes are added up, so an answer of any length needs no memory.
-//! Whoever knows the key can find other rows with the same sum, but the master learns the key only after it has
-//! answered (MSet-Add-Hash, of Clarke, Devadas, van Dijk, Gassend and Suh, 2003).
+//! Whoever knows the hash's random key can find other rows with the same sum, but the master learns the key only after
+//! it has answered (MSet-Add-Hash, of Clarke, Devadas, van Dijk, Gassend and Suh, 2003).
 
 use bytes::Bytes;
 use sha2::{Digest, Sha256};

@@ -145,7 +145,7 @@ impl Report {
     }
 
     /// Whether the error may stem from one replica's timing or resources, so that no other replica could confirm it.
-    /// This goes by the code alone, as proxies of release 23865a62 do.
+    /// This is decided by the SQLSTATE alone, as proxies of release 0.2.0 do.
     pub fn is_circumstantial(&self) -> bool {
         self.is_conflict() || self.is_among(&TROUBLES) || self.code == "55P03"
     }
@@ -173,8 +173,8 @@ impl Report {
         self.is_genuine(&["40P01"])
     }
 
-    /// Whether the code is in one of `classes`, and not merely because a statement asked for that code. Every replica
-    /// would meet such a requested error, and all of them would stop.
+    /// Whether the SQLSTATE is in one of `classes`, and not merely because a statement asked for that code. Every
+    /// replica would meet such a requested error, and all of them would stop.
     fn is_genuine(&self, classes: &[&str]) -> bool {
         let is_asked_for = self.routine().is_some_and(|routine| ROUTINES_WITH_REQUESTED_CODES.contains(&routine));
         let is_ours = self.field(b'W').is_some_and(|context| context.contains(TROUBLE_FUNCTION));
@@ -202,7 +202,8 @@ impl Report {
         for (letter, value) in
             [(b'S', severity), (b'V', severity), (b'C', &self.code), (b'M', &self.message)].into_iter().chain(others)
         {
-            // Drop zero bytes. With one, a faulty master could begin a field of its choice, such as another code.
+            // Drop zero bytes. They end a field, so a faulty replica could otherwise add a field of its choice, such as
+            // another SQLSTATE.
             body.extend([letter].into_iter().chain(value.bytes().filter(|byte| *byte != 0)).chain([0]));
         }
         wire::put(output, kind, &[&body, b"\0"]);

@@ -24,7 +24,7 @@ pub enum Function {
     Unlock,
 }
 
-/// The lock that a call asks for, and the timeouts that end a wait for it.
+/// The advisory lock that a statement asks for, and the timeouts that end a wait for it.
 pub struct LockRequest {
     pub lock: AdvisoryLock,
     pub lock_timeout: Option<Duration>,
@@ -40,8 +40,8 @@ pub struct AdvisoryLocks {
     counts: BTreeMap<AdvisoryLock, u64>,
 }
 
-/// A holder number that no replica knows. It replaces the real number once the proxy cannot tell which locks the
-/// replicas still grant, so that commits fail.
+/// A lock holder's number that no replica knows. It replaces a connection's real number once the proxy cannot tell
+/// which advisory locks the replicas still grant it, so that the connection's commits fail.
 const GIVEN_UP: u64 = u64::MAX;
 
 impl Call {
@@ -70,7 +70,7 @@ impl Call {
         Some(Self { function, is_shared: plain.is_some(), key_query })
     }
 
-    /// Parses the value that `key_query` has returned.
+    /// Parses the lock's key and the session's timeouts from the result of the rewritten query in `key_query`.
     pub fn request(&self, value: &[u8]) -> Option<LockRequest> {
         let mut words = str::from_utf8(value).ok()?.split(' ');
         let (key, lock_timeout, statement_timeout) =
@@ -113,7 +113,8 @@ impl AdvisoryLocks {
         Self { order, holder: None, counts: BTreeMap::new() }
     }
 
-    /// The holder's number. A commit names it, and fails if the locks have expired.
+    /// The number under which the replicas know this connection's advisory locks. A commit names it, and fails if the
+    /// locks have expired.
     pub const fn holder(&self) -> Option<u64> {
         self.holder
     }
@@ -132,7 +133,8 @@ impl AdvisoryLocks {
         counts.extend((count > 1).then_some((lock, count - 1)));
         let released = self.hold(counts.clone()).await;
         if !matches!(released, Ok(Ok(()))) {
-            // The locks are lost. The application is told, and can commit again once it has released its last lock.
+            // The release failed, so treat all of the connection's advisory locks as lost. The application gets an
+            // error, and can commit again once it has released its last lock.
             self.counts = counts;
             self.give_up();
         }
@@ -169,7 +171,8 @@ impl AdvisoryLocks {
         Ok(Ok(()))
     }
 
-    /// Releases the locks at the replicas. While the application believes that it holds any, it cannot commit.
+    /// Releases the locks at the replicas. The connection's commits then fail until the application has released every
+    /// advisory lock that it believes it holds.
     fn give_up(&mut self) {
         if let Some(holder) = std::mem::replace(&mut self.holder, (!self.counts.is_empty()).then_some(GIVEN_UP)) {
             self.order.leave(holder, Some(Duration::ZERO));

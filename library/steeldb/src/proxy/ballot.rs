@@ -1,8 +1,8 @@
 //! Counts the replicas' replies about a transaction: whether enough confirm it, and if not, why. Does no I/O.
 //!
-//! Answers need `f + 1` replicas, of which one is correct. Effects need a quorum. Each replica keeps the locks of the
-//! effects that it has endorsed, and two quorums share a correct replica. So locks exclude each other whoever the
-//! masters were.
+//! Answers need `f + 1` replicas, of which one is correct. A transaction's changes need a quorum. Each replica keeps
+//! the locks of the changes that it has endorsed, and two quorums share a correct replica. So locks exclude each other
+//! whichever replicas first ran the transactions.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use crate::protocol::{Endorsement, Reply, Status};
 
 pub struct Ballot<'a> {
     view: &'a View,
-    /// The fingerprints of the answers that the application has got.
+    /// The hashes of the answers that the application has got, which the replicas must reproduce.
     expected: &'a [Bytes],
     master: Option<ReplicaId>,
     votes: Vec<(ReplicaId, Reply)>,
@@ -25,10 +25,12 @@ pub struct Ballot<'a> {
 pub enum Finding {
     /// Too few replicas could check the transaction, or concurrent commits explain their different results.
     Unconfirmed,
-    /// A correct replica has a different answer to `step`, or different effects if `step` is `None`.
+    /// A correct replica has a different answer to the statement with the index `step`, or has computed different
+    /// changes if `step` is `None`.
     Differs {
         step: Option<usize>,
-        /// Whether `f + 1` replicas agree with each other, and not with the master.
+        /// Whether `f + 1` replicas agree with each other, and not with the master, the replica that gave the
+        /// application its answers.
         is_against_master: bool,
     },
 }
@@ -41,7 +43,8 @@ impl<'a> Ballot<'a> {
     /// Records a reply, and returns whether it confirms the answers.
     pub fn add(&mut self, replica: ReplicaId, reply: Reply) -> bool {
         let confirms = reply.status() == Status::Done && reply.fingerprints == self.expected;
-        // A silent or unfit member counts among the faulty, so it must not shorten the wait for the others.
+        // Do not count a member that is silent, lags or sends nonsense as heard. It may be one of the `f` faulty
+        // members, so it must not shorten the wait for the others.
         if reply.status() != Status::Unfit {
             self.heard.insert(replica);
         }
@@ -49,7 +52,7 @@ impl<'a> Ballot<'a> {
         confirms
     }
 
-    /// The replicas that have replied with any status but `Unfit`, whether or not they could vote.
+    /// The replicas that have replied properly, even if only to say that they could not run the transaction.
     pub const fn heard(&self) -> Voters {
         self.heard
     }
@@ -66,8 +69,9 @@ impl<'a> Ballot<'a> {
         })
     }
 
-    /// The endorsement that `votes` share, with the `unchanged` tables that `f + 1` of them name. All correct replicas
-    /// name a table that the transaction has read, so a faulty replica can neither add a table nor leave one out.
+    /// The endorsement that `votes` share, with those tables that `f + 1` of them list as `unchanged`: no concurrent
+    /// commit may have written these. All correct replicas name a table that the transaction has read, so a faulty
+    /// replica can neither add a table nor leave one out.
     pub fn endorsement(&self, votes: &[&(ReplicaId, Reply)]) -> Option<Endorsement> {
         let mut voters = BTreeMap::<&String, Voters>::new();
         for (replica, reply) in votes {
@@ -80,7 +84,7 @@ impl<'a> Ballot<'a> {
     }
 
     /// Explains why the transaction is not confirmed. `may_be_outdated(step, commits)` tells whether a replica that has
-    /// seen that many commits may rightly differ at that step.
+    /// seen that many commits may rightly differ at that statement.
     pub fn finding(&self, may_be_outdated: impl Fn(usize, u64) -> bool) -> Finding {
         let of_master = self
             .votes

@@ -23,16 +23,16 @@ pub struct Block {
     uncommitted: Settings,
     /// The transaction at the replicas. It begins with the first statement that needs them.
     transaction: Option<Transaction>,
-    /// Why the replicas have lost the transaction. Only ending the block helps, but drivers first roll back to a
-    /// savepoint.
+    /// Why the transaction was aborted at the replicas. The error is kept until the transaction block ends, because
+    /// drivers first try a rollback to a savepoint, which cannot help.
     lost_because: Option<Report>,
     is_explicit: bool,
     has_failed: bool,
     /// Whether the last statement failed because of a conflict or a timeout.
     was_disturbed: bool,
     pub modes: Modes,
-    /// The earlier modes to restore when a savepoint ends, each with the number of savepoints at the time of the
-    /// change.
+    /// The earlier transaction modes (READ ONLY, DEFERRABLE) to restore when a savepoint ends, each with the number of
+    /// savepoints at the time of the change.
     outer_modes: Vec<(usize, Modes)>,
     /// Notices to send to the application before its next message.
     pub notices: Vec<Report>,
@@ -72,7 +72,7 @@ impl Block {
         self.is_explicit
     }
 
-    /// Whether a statement has gone to the replicas.
+    /// Whether a statement of this transaction block has gone to the replicas.
     pub const fn has_begun(&self) -> bool {
         self.transaction.is_some() || self.lost_because.is_some()
     }
@@ -93,7 +93,8 @@ impl Block {
         self.modes = modes.or(self.modes);
     }
 
-    /// Updates the modes after a RELEASE or a ROLLBACK TO. Either ends the modes that were set within the savepoint.
+    /// Updates the transaction modes (READ ONLY, DEFERRABLE) after a RELEASE or a ROLLBACK TO. Either ends the modes
+    /// that were set within the savepoint.
     pub fn on_savepoints(&mut self, is_rollback: bool) {
         let untouched = self.savepoints().saturating_sub(is_rollback.into());
         while let Some((_, modes)) = self.outer_modes.pop_if(|(savepoints, _)| *savepoints > untouched) {
@@ -112,7 +113,8 @@ impl Block {
         self.has_failed = true;
     }
 
-    /// Fails if the block has failed, so that only its end or a ROLLBACK TO may follow.
+    /// Returns PostgreSQL's error if an earlier statement of the transaction block has failed. Then only the block's
+    /// end or a ROLLBACK TO may follow.
     pub fn check_sound(&self) -> Result<(), Report> {
         if self.has_failed {
             return Err(Report::new(
@@ -129,13 +131,14 @@ impl Block {
         }
     }
 
-    /// Sends a statement to the master, and returns the first piece of its answer.
+    /// Sends a statement to the master (the replica that runs this transaction), and returns the first piece of its
+    /// answer.
     pub async fn run(&mut self, step: Step) -> Result<Answer, Report> {
         let (sql, is_run) = (&step.statement.sql, step.statement.mode() == Mode::Run);
         let is_recovery = sql::kind(sql)? == Kind::RollbackTo;
         let verb = sql::Tokens::new(sql).next().filter(|first| is_recovery || first.is_any(&["savepoint", "release"]));
         // Django swallows an error at the end of a savepoint, and silently rolls back the outer block. So any error
-        // there, whatever the master calls it, aborts the transaction, and a later statement reports that.
+        // there, whatever its SQLSTATE, aborts the transaction, and a later statement reports that.
         let must_succeed = self.transaction.as_ref().is_some_and(|it| it.savepoints().is_ended_by(sql));
         let tag =
             verb.filter(|_| must_succeed || self.lost_because.is_some()).map(|verb| verb.text.to_ascii_uppercase());
@@ -168,8 +171,8 @@ impl Block {
                     (error, transaction) => {
                         let what = error.map_or_else(|| "a long answer".to_owned(), |error| error.to_string());
                         let loss = Report::retry(&format!("the master has failed the end of a savepoint ({what})"));
-                        // Count the failure against the master. No check follows, so nothing else would expose a master
-                        // that always fails here.
+                        // Count the failure against the replica that ran the statement. No other replica checks an
+                        // aborted transaction, so nothing else would expose a replica that always fails here.
                         match transaction {
                             Some(transaction) => transaction.count(loss).await,
                             None => loss,
@@ -215,20 +218,21 @@ impl Block {
         }
     }
 
-    /// Aborts the transaction at the replicas.
+    /// Aborts the transaction at the replicas. Later statements of the block, and its COMMIT, fail with `why`.
     pub fn give_up(&mut self, why: Report) -> Report {
         (self.transaction, self.lost_because) = (None, Some(why.clone()));
         why
     }
 
-    /// Has other replicas confirm the answers so far, if the block is explicit and read-only.
+    /// Has other replicas confirm the answers so far, if the transaction began with BEGIN and is read-only.
     pub async fn confirm(&mut self) -> Result<(), Report> {
         let Some(transaction) = self.transaction.as_mut().filter(|_| self.is_explicit) else { return Ok(()) };
         let confirmed = transaction.confirm().await;
         confirmed.map_err(|report| self.give_up(report))
     }
 
-    /// See [`Transaction::check_early`].
+    /// Outside BEGIN and COMMIT, has other replicas confirm a transaction that has only read before it ends. See
+    /// [`Transaction::check_early`].
     pub async fn check_implicit_block_early(&mut self) -> Result<(), Report> {
         let Some(transaction) = self.transaction.as_mut().filter(|_| !self.is_explicit) else { return Ok(()) };
         let checked_early = transaction.check_early().await;
@@ -250,8 +254,8 @@ impl Block {
         Ok(true)
     }
 
-    /// Runs ROLLBACK, and still has the answers checked. Otherwise a master that makes an application give up would
-    /// never be exposed.
+    /// Runs ROLLBACK, and still has other replicas check the answers. Otherwise a replica whose false answers make an
+    /// application give up would never be exposed.
     pub async fn roll_back(&mut self) {
         match (self.was_disturbed, self.end()) {
             (true, Ok(Some(transaction))) => transaction.abandon().await,
@@ -260,7 +264,8 @@ impl Block {
         }
     }
 
-    /// Ends the block unless a BEGIN opened it. An error of the master is confirmed like any other answer.
+    /// Ends the transaction block unless a BEGIN opened it. If a statement failed, other replicas confirm its error
+    /// like any other answer.
     pub async fn end_implicit(&mut self) -> Result<(), Report> {
         match (self.is_explicit, self.has_failed) {
             (true, _) => Ok(()),

@@ -19,7 +19,8 @@ pub struct Cancellation {
 
 impl Cancellation {
     pub fn new(group: Arc<Group>) -> Self {
-        // Clear the top bit: the key's first half serves as the process id, which drivers keep in a signed int4.
+        // Clear the top bit: the first half of the cancellation key serves as the process id, which drivers keep in a
+        // signed int4.
         let (key, is_requested) = (u64::from_be_bytes(random()) >> 1, watch::Sender::new(false));
         group.cancellations().insert(key, is_requested.clone());
         Self { group, key, is_requested }

@@ -1,4 +1,5 @@
-//! Lets transactions at different masters wait for each other's rows, as they would at one master.
+//! Lets this proxy's transactions that run at different replicas wait for each other's rows, as they would in one
+//! PostgreSQL.
 //!
 //! This only saves work. A conflict that it misses is found when the first of the two transactions commits.
 
@@ -9,16 +10,19 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
-/// The longest wait for a claim. Nothing detects deadlocks here, so a wait ends when PostgreSQL would check for one.
+/// The longest that a transaction waits in the proxy for another that seems to lock the same rows. Nothing detects
+/// deadlocks here, so a wait ends when PostgreSQL would check for one.
 const WAIT_MAX: Duration = Duration::from_secs(1);
 
 const CLAIMS_PER_TRANSACTION_MAX: usize = 1024;
 
-/// For each claimed `sql::target`, a channel that closes when its transaction ends.
+/// The rows that open transactions seem to lock, by the hash from `sql::target`. Each has a channel that closes when
+/// its transaction ends.
 #[derive(Clone, Default)]
 pub struct Claims(Arc<Mutex<HashMap<u64, watch::Receiver<()>>>>);
 
-/// The claims of one transaction.
+/// The rows that one transaction has claimed in the proxy. Dropping this value wakes the transactions that wait for
+/// them.
 pub struct Claimant {
     all: Claims,
     own: Vec<u64>,
@@ -32,8 +36,8 @@ impl Claims {
 }
 
 impl Claimant {
-    /// Claims `target`, waiting up to [`WAIT_MAX`] for a transaction that has claimed it. Returns whether it had to
-    /// wait.
+    /// Claims the rows with the hash `target`, waiting up to [`WAIT_MAX`] for a transaction that has claimed them.
+    /// Returns whether it had to wait.
     pub async fn claim(&mut self, target: u64) -> bool {
         let mut has_waited = false;
         let waiting = async {

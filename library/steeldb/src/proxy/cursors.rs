@@ -18,7 +18,8 @@ struct Cursor {
     rows: VecDeque<Bytes>,
     /// Whether the transaction that declared the cursor has committed.
     is_confirmed: bool,
-    /// Until that commit: the number of the transaction's savepoints that are older than the cursor.
+    /// Until the declaring transaction commits: the number of the transaction's savepoints that are older than the
+    /// cursor.
     savepoints: usize,
 }
 

@@ -18,8 +18,8 @@ use crate::protocol::{Reply, Request, RequestKind, Status, marked};
 
 const SIGN_OF_LIFE_PAUSE: Duration = Duration::from_secs(1);
 
-/// For this long after a value was drawn from a sequence, all transactions use one master. Several masters would draw
-/// the same values.
+/// For this long after a value was taken from an SQL sequence, all transactions run at one replica. Different replicas
+/// would hand out the same values, and their transactions would conflict.
 const DRAWING_PAUSE: Duration = Duration::from_secs(60);
 
 pub struct Group {
@@ -29,7 +29,7 @@ pub struct Group {
     records: Mutex<Records>,
     drawn_at: Mutex<Option<Instant>>,
     pub claims: Claims,
-    /// Rate-limits the log lines about the disks of masters.
+    /// Rate-limits the log lines about replicas that report trouble with their disks.
     pub disk_pace: LogPace,
     /// The cancellation flag of each connection, by the connection's secret key.
     cancellations: Mutex<HashMap<u64, watch::Sender<bool>>>,

@@ -116,7 +116,8 @@ fn is_own_role(words: &[&str]) -> bool {
 }
 
 impl Modes {
-    /// Parses a list of transaction modes. The weaker isolation levels get snapshot isolation, as the standard allows.
+    /// Parses a list of transaction modes. The weaker isolation levels get snapshot isolation, as the SQL standard
+    /// allows.
     fn parse(mut words: &[&str]) -> Result<Self, Report> {
         let mut modes = Self::default();
         loop {

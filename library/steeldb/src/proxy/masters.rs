@@ -3,16 +3,19 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-/// No replica can confirm a conflict at a master. So a master is given up when this many transactions fail in a row,
-/// for longer than the timeout, with no write committed between them.
+/// How many transactions must fail in a row at a master (the replica that runs statements) before the proxy gives it
+/// up. The failures must also span more than the proxy's timeout, with no write committed between them. Counting is
+/// needed because no other replica can confirm a conflict.
 const FAILURES_MAX: u32 = 20;
 
-/// A streak of refusals must last this many timeouts before the master is given up. A refusal is a timeout, a busy
-/// lock, a lack of memory or a size limit. No other replica can confirm one, but applications cause them all the time.
-/// By default, this is as long as one application takes to fail `FAILURES_MAX` times by waiting for a lock.
+/// A streak of refusals must last this many times the proxy's timeout before the proxy gives up the master, the replica
+/// that runs its statements. A refusal is a timeout, a busy lock, a lack of memory or a size limit. No other replica
+/// can confirm one, but applications cause them all the time. By default, this is as long as one application takes to
+/// fail `FAILURES_MAX` times by waiting for a lock.
 const REFUSING_TIMEOUTS: u32 = 40;
 
-/// How long a member that has failed gets no transaction. The time doubles with each offence, up to about 17 hours.
+/// How long a member that has failed gets no transaction. The time doubles with each further failure, up to about 17
+/// hours.
 const SHUNNED_MIN: Duration = Duration::from_secs(60);
 const DOUBLINGS_MAX: u32 = 10;
 const FORGIVEN_AFTER: Duration = Duration::from_secs(24 * 3600);
@@ -42,7 +45,7 @@ struct Record {
     refusals: Streak,
     shunned_until: Option<Instant>,
     offences: u32,
-    /// When the member was last late in answering a check.
+    /// When the member was last late in confirming a transaction's answers.
     late_at: Option<Instant>,
 }
 
@@ -63,8 +66,8 @@ impl Streak {
 }
 
 impl Records {
-    /// Assigns a transaction to the least busy candidate that is not shunned, or else to the group's `master`. The
-    /// caller must call `leave` afterwards.
+    /// Assigns a transaction to the least busy candidate that is not excluded for a recent failure, or else to the
+    /// group's `master`. The caller must call `leave` afterwards.
     pub fn enter(&mut self, candidates: impl Iterator<Item = u32>, master: u32, now: Instant) -> u32 {
         let rank = |member| {
             let record = self.members.entry(member).or_default();
@@ -85,7 +88,8 @@ impl Records {
         self.members.entry(member).or_default().late_at = Some(now);
     }
 
-    /// Whether checks should go to other members first, because this member is shunned or was recently late.
+    /// Whether other members should be asked first to confirm a transaction, because this member has recently failed or
+    /// been late.
     pub fn is_asked_last(&self, member: u32, now: Instant) -> bool {
         self.members.get(&member).is_some_and(|record| {
             record.shunned_until.is_some_and(|until| until > now)
@@ -98,31 +102,34 @@ impl Records {
         (record.conflicts, record.refusals) = (Streak::default(), Streak::default());
     }
 
-    /// Counts a conflict at `member`, and returns whether its streak of conflicts is too long.
+    /// Counts a transaction that failed with a conflict at `member`. Returns whether so many have failed in a row, for
+    /// so long, that the member should be replaced as master.
     pub fn is_starving(&mut self, member: u32, timeout: Duration, now: Instant) -> bool {
         let conflicts = &mut self.members.entry(member).or_default().conflicts;
         conflicts.add(now);
         conflicts.trips(timeout)
     }
 
-    /// Counts a failure other than a conflict that only this member vouches for. A long pause ends the streak, so that
-    /// rare failures do not add up at a proxy that only reads.
+    /// Counts a failure other than a conflict that only this member reports, such as a timeout. A long pause ends the
+    /// streak of failures, so that rare failures do not add up at a proxy that only reads.
     pub fn on_refusal(&mut self, member: u32, timeout: Duration, now: Instant) {
         let refusals = &mut self.members.entry(member).or_default().refusals;
         refusals.0.take_if(|(_, _, last)| now - *last > timeout.saturating_mul(REFUSING_TIMEOUTS));
         refusals.add(now);
     }
 
-    /// Whether the member's streak of refusals is too long. Called when a transaction has just entered. If another
-    /// transaction is open, it may hold the lock that caused the refusals, and would lose that lock with a change of
-    /// master. The streak must then also outlast `age_max`, the time that a transaction may take.
+    /// Whether the member has failed statements with timeouts, busy locks or the like for so long that it should be
+    /// replaced as master. Called when a transaction has just been assigned to it. If another transaction is open, it
+    /// may hold the lock that caused the failures, and would lose that lock with a change of master. The streak must
+    /// then also outlast `age_max`, the time that a transaction may take.
     pub fn is_refusing(&mut self, member: u32, timeout: Duration, age_max: Duration) -> bool {
         let (record, time) = (self.members.entry(member).or_default(), timeout.saturating_mul(REFUSING_TIMEOUTS));
         record.refusals.trips(if record.open > 1 { time.max(age_max) } else { time })
     }
 
-    /// Gives `member` no transactions for a while. All transactions that meet one fault count as one offence. Offences
-    /// expire, so that restarts over the years do not add up.
+    /// Gives `member` no transactions for a while. The time doubles with each fault, and all transactions that meet the
+    /// same fault count once. The count is reset after a day without a fault, so that restarts over the years do not
+    /// add up.
     pub fn shun(&mut self, member: u32, now: Instant) {
         let record = self.members.entry(member).or_default();
         if record.shunned_until.is_some_and(|until| until + FORGIVEN_AFTER <= now) {

@@ -1,9 +1,9 @@
 //! Sends a proxy's ordered operations, and keeps their number low.
 //!
-//! Aborts travel with the next operation. While BEGINs follow each other closely, each operation also opens some spare
-//! transactions. A BEGIN takes a spare only if the spare is as good as a new transaction: either its operation was sent
-//! after the BEGIN came, or a linearizable query says that nothing has been written since. The rest of this file only
-//! makes those cases likely.
+//! Aborts travel with the next operation. While BEGINs follow each other closely, each operation also opens some
+//! transactions in advance, called spares. A BEGIN takes a spare only if the spare is as good as a new transaction:
+//! either its operation was sent after the BEGIN came, or a linearizable query says that nothing has been written
+//! since. The rest of this file only makes those cases likely.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Weak};
@@ -18,22 +18,27 @@ use crate::limits::RENEWAL_PAUSE;
 use crate::messages::{IsFresh, Outcome, Verdict};
 use crate::protocol::{Action, Operation, Reply, Report, Request, Status, marked};
 
-/// How long spares, and aborted transactions without locks, wait for the next operation to end them.
+/// How long unused transactions that were opened in advance, and aborted ones without locks, wait for the proxy's next
+/// ordered operation to end them. After that the proxy sends an operation just for them.
 pub const LINGER: Duration = Duration::from_millis(250);
 
-/// How long an aborted transaction that may hold locks waits for the next operation to end it.
+/// How long an aborted transaction that may hold locks waits for the proxy's next ordered operation to end it. After
+/// that the proxy sends an operation just for it.
 pub const ABORT_DELAY: Duration = Duration::from_millis(20);
 
-/// With this many operations in flight, a BEGIN shares a request with others, and costs less than a query.
+/// With this many ordered operations in flight, the proxy opens no transactions in advance. An ordered BEGIN then
+/// shares a request with other operations, and costs less than the query that checks whether such a transaction is
+/// still up to date.
 const IN_FLIGHT_FOR_SPARES_MAX: usize = 4;
 
-/// How long the proxy asks for no spares after another client's write has made a spare stale.
+/// How long the proxy opens no transactions in advance, after another client's write has made the snapshot of one
+/// outdated.
 const STALE_SPARE_PAUSE: Duration = Duration::from_secs(1);
 
 #[derive(Clone)]
 pub struct Order {
     pub client: Client,
-    /// How long a member may be silent.
+    /// How long a member may be silent before the proxy stops waiting for it.
     pub timeout: Duration,
     state: Arc<watch::Sender<State>>,
 }
@@ -50,22 +55,23 @@ pub struct Begun {
     pub membership: u64,
 }
 
-/// Marks a spare that was requested before its BEGIN came. Another client may have committed between the two, so the
-/// spare's freshness must be checked.
+/// Marks a transaction that was opened in advance, by an operation sent before the application's BEGIN came. Another
+/// client may have committed between the two, so the proxy must check that its snapshot is still current.
 pub struct MaybeStale {
     opened_by: u64,
 }
 
 #[derive(Default)]
 struct State {
-    /// The number of the newest operation that was sent. `ended` is the newest that has ended, and `spares` come from
-    /// that one.
+    /// The number of the newest ordered operation that was sent. `ended` is the newest that has ended, which has opened
+    /// the transactions in `spares`.
     sent: u64,
     ended: u64,
     in_flight: usize,
-    /// The unused spare transactions, oldest first.
+    /// The transactions that were opened in advance and are still unused, oldest first.
     spares: VecDeque<Begun>,
-    /// The transactions and lock holders in use, each with its start and the longest time for which it is renewed.
+    /// The transactions and holders of advisory locks in use, each with its start and the longest time for which its
+    /// lease is renewed.
     live: BTreeMap<u64, (Instant, Duration)>,
     /// Whether the replicas are known to take this release's operations.
     is_understood: bool,
@@ -74,7 +80,7 @@ struct State {
     commits: u64,
     ended_at: Option<Instant>,
     stale_spare_at: Option<Instant>,
-    /// Whether the last BEGIN came soon enough for a spare.
+    /// Whether the last BEGIN came so soon after another operation that opening transactions in advance pays off.
     is_busy: bool,
 }
 
@@ -133,14 +139,14 @@ impl Order {
         Self { client, timeout, state }
     }
 
-    /// Keeps renewing a transaction, or the advisory locks of a holder, until `leave` is called or `time_max` has
-    /// passed.
+    /// Keeps renewing the lease of a transaction, or of a connection's advisory locks, until `leave` is called or
+    /// `time_max` has passed.
     pub fn enter(&self, transaction: u64, time_max: Duration) {
         self.update(|state| _ = state.live.entry(transaction).or_insert_with(|| (Instant::now(), time_max)));
     }
 
-    /// Stops renewing a transaction, and has the replicas abort it within `abort_within`. Pass `None` if it has already
-    /// ended there.
+    /// Stops renewing the lease of a transaction, and has the replicas abort it within `abort_within`. Pass `None` if
+    /// it has already ended there.
     pub fn leave(&self, transaction: u64, abort_within: Option<Duration>) {
         self.update(|state| state.live.remove(&transaction));
         if let Some(delay) = abort_within {
@@ -149,7 +155,7 @@ impl Order {
         }
     }
 
-    /// Checks that the replicas understand this release's operations. A replica of release 23865a62 would consider the
+    /// Checks that the replicas understand this release's operations. A replica of release 0.2.0 would consider the
     /// first operation malformed, and diverge from then on.
     async fn check_release(&self) -> Result<(), String> {
         let membership = self.client.membership();
@@ -179,7 +185,7 @@ impl Order {
         if is_enough { Ok(()) } else { Err("too few replicas answer; start those that are down".to_owned()) }
     }
 
-    /// How many transactions are known to have written.
+    /// How many writing transactions the group is known to have committed.
     pub fn commits(&self) -> u64 {
         self.state.borrow().commits
     }
@@ -217,7 +223,7 @@ impl Order {
         Ok(outcome)
     }
 
-    /// Opens a transaction with a separate operation, without using a spare.
+    /// Opens a transaction with an ordered operation of its own, instead of using one that was opened in advance.
     pub async fn begin(&self) -> Result<Begun, Report> {
         let membership = self.client.membership().number();
         let outcome = self.invoke(Action::Begin(())).await.map_err(|why| Report::new("08006", why))?;
@@ -228,14 +234,15 @@ impl Order {
         Ok(Begun { transaction, master, term, commits, membership })
     }
 
-    /// Takes a spare transaction, if there is one. A spare that comes with a [`MaybeStale`] may be used only if
-    /// [`Self::is_fresh`] confirms it.
+    /// Takes a transaction that was opened in advance, if there is one. One that comes with a [`MaybeStale`] may be
+    /// used only if [`Self::is_fresh`] confirms it.
     pub async fn spare(&self) -> Option<(Begun, Option<MaybeStale>)> {
         let came_after = self.update(|state| {
             state.is_busy = state.in_flight > 0 || state.ended_at.is_some_and(|at| at.elapsed() < LINGER);
             state.has_use_for_spares().then_some(state.sent)
         })?;
-        // Waiting for the operations in flight costs nothing, since an ordered BEGIN would wait for them too.
+        // Wait for the operations in flight, which may open transactions in advance. That costs nothing, since an
+        // ordered BEGIN would wait for them too.
         self.state.subscribe().wait_for(|state| state.in_flight == 0 || state.ended > came_after).await.ok()?;
         let membership = self.client.membership().number();
         self.update(|state| {
@@ -254,7 +261,8 @@ impl Order {
         is_fresh
     }
 
-    /// Ends the spare and aborted transactions after `delay`, unless another operation does so first.
+    /// Has the replicas end the aborted transactions, and the unused ones that were opened in advance, after `delay`,
+    /// unless another operation does so first.
     fn clean_up_after(&self, delay: Duration) {
         let is_untidy = |state: &State| !state.aborted.is_empty() || !state.spares.is_empty();
         let Some(sent) = self.update(|state| is_untidy(state).then_some(state.sent)) else { return };

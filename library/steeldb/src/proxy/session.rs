@@ -47,7 +47,8 @@ pub struct Session<S> {
     /// last told of.
     startup: Settings,
     reported: Settings,
-    /// The prepared statements by name. Shared with the copy from which a second attempt of a batch starts.
+    /// The prepared statements by name. Shared with the copy that is restored when a batch of messages is run again
+    /// after a conflict.
     prepared: Arc<HashMap<String, Prepared>>,
     /// The text of each PREPARE, by its name.
     preparations: HashMap<String, String>,
@@ -57,7 +58,8 @@ pub struct Session<S> {
     is_skipping: bool,
     /// Whether the current batch of messages can be run again without doing anything twice.
     is_repeatable: bool,
-    /// Whether the replicas may order tied rows as they like, because the proxy can try again if they differ.
+    /// Whether the replicas may return rows that tie in an ORDER BY or LIMIT in any order. This is allowed only while
+    /// the proxy can run the statement again, with a total order, if their answers differ.
     leaves_ties: bool,
     /// Whether the current statement shares its Query message with other statements.
     is_one_of_several: bool,
@@ -68,8 +70,8 @@ pub struct Session<S> {
     has_copied_in: bool,
     /// Whether the application has been told that it gets a stronger isolation level than it asked for.
     knows_level: bool,
-    /// The offset in `output` at which the current transaction's answers begin. They are withdrawn if it fails its
-    /// check.
+    /// The offset in `output` at which the current transaction's answers begin. They are discarded if other replicas do
+    /// not confirm them.
     unconfirmed: usize,
     /// The advisory locks whose grant has not been sent to the application yet, each with the offset of that answer in
     /// `output`.
@@ -206,7 +208,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
         self.stream.read_buf(&mut self.input).await
     }
 
-    /// Sends the output. After that, the batch cannot be repeated and its answers cannot be withdrawn.
+    /// Sends the buffered answers to the application. After that, the current batch of messages cannot be run again,
+    /// and its answers cannot be taken back.
     async fn flush(&mut self) -> io::Result<()> {
         (self.is_repeatable, self.unconfirmed) = (false, 0);
         self.fresh_locks.clear();
@@ -233,7 +236,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
             if is_whole && !self.block.is_explicit() {
                 match self.block.end_implicit().await {
                     Ok(()) => {}
-                    // Send a notice, because drivers treat a second error as a failure of the connection.
+                    // The application already has an error for this batch, so report the failed end of the transaction
+                    // as a notice. Drivers treat a second error as a failure of the connection.
                     Err(refusal) if has_told_error => refusal.put_notice(&mut self.output),
                     Err(refusal) => {
                         self.withdraw(self.unconfirmed).await;
@@ -276,8 +280,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
             self.ends_batch = [&b"Q"[..], b"ES", b"DES"].into_iter().any(|kinds| rest().eq(kinds));
             self.dispatch(frame.clone(), frames.get(at + 1)).await?;
         }
-        // Check a read-only transaction before its rows leave, because a driver that fetches rows in parts expects no
-        // error after the last part.
+        // Have other replicas confirm a read-only transaction before its rows are sent, because a driver that fetches
+        // rows in parts expects no error after the last part.
         let has_row_limit = |frame: &Frame| frame.kind == b'E' && !frame.body.ends_with(&[0; 4]);
         if frames.last().is_some_and(|frame| frame.kind == b'H') && frames.iter().any(has_row_limit) {
             let checked_early = self.block.check_implicit_block_early().await;

@@ -1,7 +1,7 @@
-//! The client's part of the protocol: a BEGIN at a place in the order, and statements to a master.
+//! The client's part of the protocol: BEGIN is ordered, and the statements go to one replica, the transaction's master.
 //!
-//! The proxy keeps the statements and the fingerprints of their answers, so it can have any replica run them again: for
-//! the check at the transaction's end, and to continue when a master has lost the transaction or has failed.
+//! The proxy keeps the statements and the hashes (fingerprints) of their answers, so it can have any replica run them
+//! again: for the check at the transaction's end, and to continue when a master has lost the transaction or has failed.
 
 mod ending;
 #[cfg(test)]
@@ -29,12 +29,12 @@ use crate::protocol::{
 };
 use crate::sql;
 
-/// How often one statement is sent at most. `BEGINNINGS_MAX` limits how often a transaction begins for its first
-/// statement.
+/// How often one statement is sent at most. `BEGINNINGS_MAX` limits how often a transaction is opened anew because it
+/// was closed before its first statement got an answer.
 const ATTEMPTS_MAX: u32 = 20;
 const BEGINNINGS_MAX: u32 = 5;
 
-/// The pause before a cancellation is sent again. A master cancels only a statement that it has already begun.
+/// The pause before a cancellation is sent again. A replica cancels only a statement that it has already begun.
 const CANCEL_PAUSE: Duration = Duration::from_millis(100);
 
 /// An open transaction. Dropping it aborts it.
@@ -44,31 +44,34 @@ pub struct Transaction {
     since: Instant,
     cancellation: Arc<Cancellation>,
     session: Session,
-    /// The member that runs the transaction's statements. `done` counts the steps that this member has run.
+    /// The member that runs the transaction's statements. `done` counts the statements that this member has run.
     master: u32,
     done: u64,
-    /// The members that failed to continue the transaction as its master.
+    /// The members that have failed while running this transaction's statements, and are not tried again.
     tried: Vec<u32>,
     claimant: Claimant,
-    /// The steps that a check runs, and the fingerprints of their answers.
+    /// The statements that other replicas run again to confirm the transaction. `fingerprints` holds the hashes of
+    /// their answers.
     script: Vec<Step>,
     fingerprints: Vec<Bytes>,
-    /// The index in `script` of the first step whose answer a later commit may have changed, as far as the proxy can
-    /// tell.
+    /// The index in `script` of the first statement whose answer may depend on a commit after the transaction's
+    /// snapshot, as far as the proxy can tell.
     first_unstable: Option<usize>,
-    /// The step whose answer has not arrived completely yet.
+    /// The statement whose answer has not arrived completely yet, with the hash of the answer so far.
     answering: Option<(Step, Fingerprint)>,
     steps: u64,
     savepoints: Savepoints,
-    /// The transaction's advisory locks, each with the `commits` of the first reply that named the lock.
+    /// The transaction's advisory locks, each with the number of commits that the granting replica had seen when it
+    /// first reported the lock.
     locks: BTreeMap<AdvisoryLock, u64>,
     bytes: usize,
-    /// The number of commits that the master has seen. `busy` is the time that the master has spent on the statements.
+    /// The number of commits that the master (the replica that runs the statements) has seen. `busy` is the time that
+    /// it has spent on the statements.
     commits: u64,
     busy: Duration,
     has_written: bool,
-    /// Set once an early check has found that the transaction only reads: the number of steps then, and the session
-    /// that would outlast it.
+    /// Set once other replicas have confirmed, ahead of the commit, that the transaction has only read. Holds the
+    /// number of statements at that time, and the session state that would outlast the transaction.
     checked_early: Option<(u64, Session)>,
     /// How soon the replicas must be told to abort the transaction once it is dropped. `None` if it has already ended
     /// there.
@@ -114,7 +117,8 @@ impl Transaction {
                     "the master, member {}, has long failed statements and let no write commit",
                     begun.master
                 );
-                // Replace the master without shunning it, since it may well be correct.
+                // Have the group replace the master, but keep using that member for other work, since it may well be
+                // correct.
                 transaction.end_term().await;
                 continue;
             }
@@ -165,8 +169,8 @@ impl Transaction {
         self.master == self.begun.master && self.group.records().is_refusing(self.master, silence_max, age_max)
     }
 
-    /// Runs a statement, and returns the first piece of the master's answer, which is unconfirmed. After an `Err` the
-    /// transaction is unusable.
+    /// Runs a statement, and returns the first piece of its answer, which so far only one replica vouches for. After an
+    /// `Err` the transaction is unusable.
     pub async fn run(&mut self, step: Step) -> Result<Answer, Report> {
         self.check_age()?;
         Ok(self.answer(step).await?)
@@ -192,8 +196,8 @@ impl Transaction {
             self.savepoints.follow(&step.statement.sql).map_err(Stop::Failed)?;
         }
         let is_claiming = self.group.masters() == Masters::All && step.statement.mode() == Mode::Run;
-        // After waiting for another transaction, make the master wait for that one's commit too. Otherwise this
-        // transaction would take its rows.
+        // After waiting for another transaction that locks the same rows, make this transaction's replica wait for that
+        // commit too. Otherwise this transaction would lock the rows there before the commit is applied.
         if let Some(target) = is_claiming.then(|| sql::target(&step.statement)).flatten()
             && self.claimant.claim(target).await
         {
@@ -211,8 +215,8 @@ impl Transaction {
                 status => status.into(),
             };
             match (reply.status(), reply.answer) {
-                // Try another member, which has its own disk. If the transaction commits, the failing member meets its
-                // fault again and stops.
+                // The member that ran the statement reports a disk error, so try another member. If the transaction
+                // commits, the failing member meets its fault again and stops.
                 (Status::Done, Some(Answer { error: Some(error), .. }))
                     if error.is_of_disk() && self.tried.is_empty() && self.group.members().len() > 1 =>
                 {
@@ -223,7 +227,8 @@ impl Transaction {
                             "the master, member {master}, reports trouble with its disk: {why:?}"
                         );
                     }
-                    // Release the run explicitly, because a run that fails after a savepoint keeps its locks.
+                    // Roll the transaction back at the failing member explicitly, because a transaction that fails
+                    // after a savepoint keeps its locks.
                     self.group
                         .ask(self.master, self.request(RequestKind::Release, Bytes::new()), RELEASE_TIME_MAX)
                         .await;
@@ -262,8 +267,8 @@ impl Transaction {
     }
 
     async fn note(&mut self, mut piece: Answer) -> Result<Answer, Stop> {
-        // Charge for notices, draws, locks and short pieces, so that a faulty master cannot send them for ever. Rows
-        // are bounded or passed on elsewhere.
+        // Count notices, sequence values, locks and short pieces of an answer against the transaction's size limit, so
+        // that a faulty replica cannot send them for ever. Rows are bounded or passed on elsewhere.
         let notices = piece.notices.iter().map(|notice| notice.encoded_len() + size_of::<Report>());
         let is_short = piece.has_more && piece.bytes() < PIECE_BYTES / 2;
         let listed = piece.draws.len() * size_of::<i64>() + piece.locks.len() * size_of::<(AdvisoryLock, u64)>();
@@ -283,8 +288,8 @@ impl Transaction {
         }
         match piece.error.take() {
             _ if piece.has_more => self.answering = Some((step, fingerprint)),
-            // No other replica would meet this error. The step has no effect, so it is left out of the script for the
-            // check.
+            // This error is due to one replica's timing or resources, so no other replica would meet it. The statement
+            // has no effect, and is left out of those that other replicas run again.
             Some(error) if error.is_circumstantial() => piece.error = Some(self.count(error).await),
             error => {
                 let is_unstable = error.as_ref().is_some_and(Report::sees_later_commits)
@@ -310,7 +315,8 @@ impl Transaction {
         Ok(())
     }
 
-    /// Has the master run all earlier steps again, unless it still has its run of them.
+    /// Has the master (the replica that runs the statements) run all earlier statements again, unless it still has the
+    /// transaction open in its PostgreSQL.
     async fn resume(&mut self) -> Result<Status, Stop> {
         if self.done > 0 || self.script.is_empty() {
             return Ok(Status::Done);
@@ -323,7 +329,8 @@ impl Transaction {
         Ok(reply.status())
     }
 
-    /// Prepares to run the transaction again, at the same or another master, after a reply with `status` and no answer.
+    /// Prepares to run the transaction again, at the same or another replica, after a reply with `status` and no
+    /// answer.
     async fn recover(&mut self, status: Status) -> Result<(), Stop> {
         self.done = 0;
         self.check_age().map_err(Stop::Failed)?;
@@ -334,7 +341,9 @@ impl Transaction {
         let failure = match status {
             Status::Lost => return Ok(()),
             Status::Closed => {
-                // Count a refusal and not a conflict, since one change of the schema ends all open transactions.
+                // The replicas have closed the transaction. Count that against the master like a timeout, and not like
+                // a conflict, which would get it replaced much sooner: one change of the schema ends all open
+                // transactions.
                 self.count_refusal();
                 return Err(Stop::Closed(
                     "a change of the schema, or a long pause of the group, has ended the transaction",
@@ -346,7 +355,8 @@ impl Transaction {
         self.tried.push(self.master);
         let mut untried = self.group.members();
         untried.retain(|member| !self.tried.contains(member));
-        // Prefer the group's master, because transactions wait for each other's locks only at the same master.
+        // Prefer the replica that the group has chosen as master, because transactions wait for each other's locks only
+        // at the same replica.
         if self.group.masters() == Masters::One && untried.contains(&self.begun.master) {
             untried = vec![self.begun.master];
         }
@@ -367,7 +377,7 @@ impl Transaction {
         Request { kind: kind.into(), transaction: self.begun.transaction, commits: self.commits, offset: 0, script }
     }
 
-    /// How long a replica may take to run all steps again.
+    /// How long a replica may take to run all of the transaction's statements again.
     fn replay_time_max(&self) -> Duration {
         STATEMENT_TIME_MAX + 2 * self.group.order.timeout + 2 * self.busy
     }
@@ -376,8 +386,8 @@ impl Transaction {
         let (is_live, began) = (kind != RequestKind::Resume, Instant::now());
         let time_max = if is_live { STATEMENT_TIME_MAX + 2 * self.group.order.timeout } else { self.replay_time_max() };
         let asking = self.group.ask(self.master, self.request(kind, script), time_max);
-        // Pass cancellations on only for a live statement. A cancelled replay would give different answers, and so end
-        // the transaction.
+        // Pass cancellations on only for a statement that runs for the first time. A cancelled replay of earlier
+        // statements would give different answers, and so end the transaction.
         let reply = if is_live { self.cancelling(asking).await } else { asking.await };
         self.commits = self.commits.max(reply.commits);
         if is_live && reply.status() == Status::Done {
@@ -406,8 +416,8 @@ impl Transaction {
         }
     }
 
-    /// Counts against the master a failure that no other replica can confirm, and returns the error for the
-    /// application.
+    /// Counts against the master (the replica that runs the statements) a failure that no other replica can confirm,
+    /// and returns the error for the application.
     pub async fn count(&mut self, failure: Report) -> Report {
         if let Err(overdue) = self.check_age() {
             return overdue;
@@ -452,7 +462,8 @@ const RELEASE_TIME_MAX: Duration = Duration::from_secs(1);
 
 impl Drop for Transaction {
     fn drop(&mut self) {
-        // Count an answer that was abandoned, as happens at each size limit, because no check has seen it.
+        // If an answer was abandoned midway, as happens at each size limit, count that against the replica that gave
+        // it, because no other replica has confirmed it.
         if self.answering.is_some() || self.bytes > SCRIPT_BYTES_MAX {
             self.count_refusal();
         }

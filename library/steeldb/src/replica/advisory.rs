@@ -1,5 +1,5 @@
 //! The session-level advisory locks of connections. They are replicated state, because they must outlast every
-//! transaction, change of the schema and master. Does no I/O.
+//! transaction, change of the schema and change of the replica that runs statements. Does no I/O.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -22,7 +22,7 @@ struct Holder {
     owner: Owner,
     #[prost(message, repeated, tag = "2")]
     locks: Vec<AdvisoryLock>,
-    /// The end of the holder's lease, or of its grace period once it is overdue.
+    /// When the connection's lease on its locks ends. Once the lease has run out, when the grace period after it ends.
     #[prost(uint64, tag = "3")]
     until_ms: u64,
     #[prost(bool, tag = "4")]
@@ -30,7 +30,8 @@ struct Holder {
 }
 
 impl Holders {
-    /// Renews the lease of a holder. Returns `false` if `owner` has no such holder.
+    /// Renews the lease on the advisory locks held under `number`. Returns `false` if `owner` holds no locks under that
+    /// number.
     pub fn renew(&mut self, number: u64, owner: &Owner, now_ms: u64) -> bool {
         let Some(holder) = self.by_number.get_mut(&number).filter(|holder| holder.owner == *owner) else {
             return false;
@@ -45,9 +46,9 @@ impl Holders {
         }
     }
 
-    /// Starts the grace period of holders whose lease is over, and removes those whose grace period is over. A long
-    /// commit holds up renewals too, and may well be the holder's own migration. So the grace period begins only when
-    /// operations are executed again.
+    /// Starts the grace period of the connections whose lease on their advisory locks is over, and removes those whose
+    /// grace period is over. A long commit holds up renewals too, and may well be the holder's own migration. So the
+    /// grace period begins only when operations are executed again.
     pub fn expire(&mut self, now_ms: u64) {
         self.by_number.retain(|_, holder| now_ms <= holder.until_ms || !holder.is_overdue);
         for holder in self.by_number.values_mut().filter(|holder| now_ms > holder.until_ms) {
@@ -55,8 +56,8 @@ impl Holders {
         }
     }
 
-    /// Gives the holder exactly `locks`, or changes nothing and returns the refusal. `number` must be new or belong to
-    /// `owner`.
+    /// Gives the connection with the holder number `number` exactly `locks`, or changes nothing and returns the
+    /// refusal. `number` must be new or belong to `owner`.
     pub fn set(&mut self, number: u64, owner: Owner, locks: Vec<AdvisoryLock>, now_ms: u64) -> Result<(), LockRefusal> {
         let others = || self.by_number.iter().filter(|(other, _)| **other != number).map(|(_, holder)| holder);
         let taken: usize = others().map(|holder| holder.locks.len()).sum();

@@ -1,4 +1,4 @@
-//! Drives connections on a thread that may block.
+//! Runs asynchronous PostgreSQL connections from a thread that may block, on a runtime of their own.
 
 use tokio::runtime::{Builder, Runtime};
 

@@ -18,21 +18,22 @@ use crate::protocol::{Holding, LockRefusal, marked, unmarked};
 #[derive(Default)]
 pub struct Books {
     pub register: Register,
-    /// The position of the last operation that the database has stored. `stamp` is the [stamp](Entry::stamp) of its
-    /// entry.
+    /// The position of the last ordered operation that has an entry in the database's commit log. `stamp` is that
+    /// entry's [chained hash](Entry::stamp).
     pub stored: u64,
     pub stamp: Bytes,
-    /// The stamp of the first operation that the database has stored, which names the group's history.
+    /// The hash of the first entry in the database's commit log. It identifies the group's history: a group that begins
+    /// anew gets another.
     pub history: Bytes,
     last_time_us: u64,
     pub certifier: Certifier,
     pub holders: Holders,
-    /// The parts of effects that are ordered so far, by transaction.
+    /// The parts of large commits that have been ordered ahead of their last part, by transaction.
     staged: BTreeMap<u64, Vec<Bytes>>,
 }
 
-/// The first page of a checkpoint. It begins with a zero byte, so release 23865a62 refuses it. Each staged part follows
-/// as a separate page.
+/// The first page of a checkpoint. It begins with a zero byte, so release 0.2.0 refuses it. Each part of a large commit
+/// that is not complete yet follows as a separate page.
 #[derive(Message)]
 struct Header {
     #[prost(message, required, tag = "1")]
@@ -47,7 +48,7 @@ struct Header {
     forgotten: u64,
     #[prost(message, repeated, tag = "6")]
     recent: Vec<Recent>,
-    /// The transaction of each further page.
+    /// For each further page of the checkpoint, the transaction of whose unfinished commit it is a part.
     #[prost(uint64, repeated, tag = "7")]
     staged: Vec<u64>,
     #[prost(bytes = "bytes", tag = "8")]
@@ -57,12 +58,12 @@ struct Header {
 }
 
 impl Books {
-    /// The state of a group that has just been converted from release 23865a62. `entry` is the first entry of its log.
+    /// The state of a group that has just been converted from release 0.2.0. `entry` is the first entry of its log.
     pub fn after(register: Register, entry: Entry) -> Self {
         Self { register, stored: entry.position, stamp: entry.stamp.clone(), history: entry.stamp, ..Self::default() }
     }
 
-    /// Decodes the state from a checkpoint. `None` for a state of release 23865a62.
+    /// Decodes the state from a checkpoint. `None` for a state of release 0.2.0.
     pub fn read(state: &State) -> Result<Option<Self>> {
         let Some(first) = state.pages().first().and_then(unmarked) else { return Ok(None) };
         let Header { register, stored, stamp, last_time_us, forgotten, recent, staged, history, holders } =
@@ -96,8 +97,9 @@ impl Books {
         State::from_pages([marked(&header)].into_iter().chain(self.staged.values().flatten().cloned()).collect())
     }
 
-    /// The stamp that the operation at `at` gets if it is the next that the database stores. The stamp leaves out the
-    /// reason in a refusing [outcome](Entry::outcome), since replicas with equal tables may find different reasons.
+    /// The chained hash (stamp) of the commit log's next entry, if that entry is for the operation at `at`. The hash
+    /// covers whether the [outcome](Entry::outcome) is a refusal, but not its reason, since replicas with equal tables
+    /// may find different reasons.
     pub fn next_stamp(&self, at: &At<'_>, outcome: &[u8]) -> Bytes {
         let hash = Sha256::new().chain_update(&self.stamp).chain_update(at.random());
         Bytes::copy_from_slice(&hash.chain_update([u8::from(outcome.is_empty())]).finalize()[..16])
@@ -107,12 +109,12 @@ impl Books {
         Entry { position: at.position(), stamp: self.next_stamp(at, &outcome), outcome, effects: Some(effects) }
     }
 
-    /// Records that the database has stored an entry for the operation at `at`.
+    /// Records that the database has added an entry to its commit log for the operation at `at`.
     pub fn note_entry(&mut self, at: &At<'_>, outcome: &[u8]) {
         (self.stored, self.stamp) = (at.position(), self.next_stamp(at, outcome));
     }
 
-    /// The snapshot, time, seed and lease for the next transaction.
+    /// The snapshot, time, random seed and lease of the next transaction to be opened.
     pub fn next_open(&mut self, at: &At<'_>, lease_ms: u64) -> Open {
         let (now_us, snapshot) = (micros(at), self.register.commits);
         self.last_time_us = now_us.max(self.last_time_us + 1);
@@ -126,7 +128,7 @@ impl Books {
         }
     }
 
-    /// See [`Action::Hold`](crate::protocol::Action::Hold).
+    /// Sets the session-level advisory locks of a connection: see [`Action::Hold`](crate::protocol::Action::Hold).
     pub fn hold(&mut self, Holding { holder, locks }: Holding, at: &At<'_>) -> Outcome {
         let (owner, now_ms) = (owner(at.client(), at.caller()), micros(at) / 1000);
         let number = match holder {
@@ -145,7 +147,8 @@ impl Books {
         }
     }
 
-    /// Keeps a part of a transaction's effects. Returns `false` if the part would exceed a limit.
+    /// Keeps a part of a transaction's changes until the last part is ordered. Returns `false` if the part would exceed
+    /// a limit.
     pub fn stage(&mut self, transaction: u64, part: Bytes) -> bool {
         // Count each part as at least 1 MiB, which bounds the number of pages in a checkpoint.
         let bytes = |parts: &Vec<Bytes>| parts.iter().map(|part| part.len().max(1 << 20)).sum::<usize>();
@@ -156,7 +159,7 @@ impl Books {
         fits
     }
 
-    /// Removes a transaction's staged parts, and returns them joined with `last`.
+    /// Removes the earlier parts of a transaction's changes, and returns them joined with `last`.
     pub fn unstage(&mut self, transaction: u64, last: Bytes) -> Bytes {
         match self.staged.remove(&transaction) {
             Some(parts) => parts.into_iter().chain([last]).collect::<Vec<_>>().concat().into(),
@@ -164,7 +167,8 @@ impl Books {
         }
     }
 
-    /// Forgets what no open transaction needs.
+    /// Forgets the partial commits of closed transactions, and the conflict-detection hashes that no open transaction
+    /// can conflict with.
     pub fn tidy(&mut self) {
         self.staged.retain(|transaction, _| self.register.open.contains_key(transaction));
         let oldest = self.register.open.values().map(|open| open.snapshot).min();
@@ -172,14 +176,15 @@ impl Books {
     }
 }
 
-/// Lets the first of two concurrent transactions with a common key commit.
+/// Detects write conflicts: of two concurrent transactions with a common key (the hash of a changed row or the like),
+/// only the first commits.
 #[derive(Default)]
 pub struct Certifier {
-    /// The keys of the commits up to this number have been forgotten.
+    /// The hashes of the rows changed by the commits up to this number have been forgotten.
     forgotten: u64,
     recent: VecDeque<Recent>,
     count: usize,
-    /// For each key in `recent`, the number of the last commit that had it.
+    /// For each hash of a recently changed row or the like, the number of the last commit that had it.
     last: HashMap<u64, u64>,
 }
 
@@ -210,8 +215,8 @@ impl Certifier {
         }
     }
 
-    /// Forgets the keys of the commits up to number `commits`. A transaction with an older snapshot then conflicts if
-    /// it has any key.
+    /// Forgets which rows the commits up to number `commits` have changed. A transaction with an older snapshot then
+    /// conflicts if it has any row hash to check.
     pub fn forget(&mut self, commits: u64) {
         self.forgotten = self.forgotten.max(commits);
         while self.recent.front().is_some_and(|oldest| oldest.commits <= commits)

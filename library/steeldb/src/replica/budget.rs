@@ -9,7 +9,7 @@ use crate::limits::HELD_BYTES_MAX;
 #[derive(Clone)]
 pub struct Budget(Arc<Semaphore>);
 
-/// A part of the budget, which is returned when this value is dropped.
+/// A share of the replica's memory budget for unordered transactions. It is returned when this value is dropped.
 pub struct Charge {
     budget: Budget,
     held: Option<OwnedSemaphorePermit>,

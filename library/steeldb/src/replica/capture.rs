@@ -10,7 +10,7 @@ use crate::limits::EFFECTS_BYTES_MAX;
 use crate::protocol::{AdvisoryLock, Report, Session};
 use crate::wire;
 
-/// The bytes that a change takes in the effects besides its texts.
+/// The bytes that one reported change counts against the size limit of a transaction's changes, besides its texts.
 const OVERHEAD_BYTES: usize = 24;
 
 pub struct Capture {
@@ -20,11 +20,12 @@ pub struct Capture {
     pub charge: Charge,
     /// The error once a size limit is exceeded. From then on `changes` is incomplete.
     pub overflow: Option<Report>,
-    /// How many answers were read to their end.
+    /// How many of the transaction's statements have had their answers read to the end.
     pub steps: u64,
 }
 
-/// What a notice from PostgreSQL has reported.
+/// What a notice from PostgreSQL has reported: a change, a value taken from an SQL sequence, an advisory lock, or
+/// something else.
 pub enum Noticed {
     Change,
     Draw(i64),

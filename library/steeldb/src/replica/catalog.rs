@@ -12,8 +12,8 @@ use crate::wire;
 /// Object identifiers from here on are given out by each cluster in its own way.
 const FIRST_LOCAL: u32 = 16384;
 
-/// Clients see an object's identifier as this number plus the object's rank. Such numbers are rare in statements, and
-/// fit a signed `int`.
+/// Clients see an object's identifier as this number plus the object's rank, a number that is equal at all replicas.
+/// Such numbers are rare in statements, and fit a signed `int`.
 const FIRST_SHOWN: u32 = 2_140_000_000;
 
 /// The types `oid`, `oidvector` and `oid[]`. `NAMED_OIDS` lists the types such as `regclass`, which are names as text
@@ -57,11 +57,12 @@ pub struct Catalog {
     oid_columns: HashSet<String>,
 }
 
-/// How the values of an answer's columns are translated.
+/// How the object identifiers in an answer's columns are translated to those that clients see.
 #[derive(Default)]
 pub struct Columns {
     translations: Vec<Option<Translation>>,
-    /// See [`Answer::local_columns`](crate::protocol::Answer::local_columns).
+    /// The columns that describe how this replica stores a table, and are not compared: see
+    /// [`Answer::local_columns`](crate::protocol::Answer::local_columns).
     pub local: Vec<u32>,
     /// The indices of the columns that hold the names of cursors.
     cursors: Vec<usize>,
@@ -117,8 +118,8 @@ impl Catalog {
         })
     }
 
-    /// The settings that a statement may change for the session by a SET in a function or DO, each with whether the
-    /// change is [doubtful](SetCommands::is_doubtful).
+    /// The settings that a statement may change for the session by a SET in a function or DO, each with whether [some
+    /// command](SetCommands::is_doubtful) may also change it only locally or reset it.
     pub fn settings_to_watch(&self, sql: &str) -> Vec<(String, bool)> {
         let mut commands = Cow::Borrowed(&self.set_commands);
         if Tokens::new(sql).next().is_some_and(|first| first.is("do")) {
@@ -128,19 +129,20 @@ impl Catalog {
         names.map(|name| (name.clone(), commands.is_doubtful(name))).collect()
     }
 
-    /// Translates the shown object identifiers in a catalog query to local ones. `None` if there are none.
+    /// Translates the object identifiers that clients see to this replica's own, in the text of a catalog query. `None`
+    /// if the text has none.
     pub fn local_text(&self, sql: &str) -> Option<String> {
         String::from_utf8(self.local.in_text(sql.as_bytes())?).ok()
     }
 
-    /// Translates the parameter types of a Parse message to local object identifiers.
+    /// Translates the parameter types of a Parse message to this replica's own object identifiers.
     pub fn local_types(&self, types: &[u8]) -> Option<Vec<u8>> {
         let (count, oids) = types.split_at_checked(2)?;
         Some([count, &self.local.in_words(oids)?].concat())
     }
 
-    /// Translates the shown object identifiers in the Bind values of a catalog query to local ones. A type identifier
-    /// within a value needs no translation, because PostgreSQL ignores a client's type there.
+    /// Translates the object identifiers that clients see to this replica's own, in the Bind values of a catalog query.
+    /// A type identifier within a value needs no translation, because PostgreSQL ignores a client's type there.
     pub fn local_binding(&self, binding: &[u8]) -> Option<Vec<u8>> {
         let count = usize::from((&binding[..]).try_get_u16().ok()?);
         let (formats, values) = binding.split_at_checked(2 + 2 * count)?;
@@ -184,7 +186,8 @@ impl Catalog {
                 true if self.is_nested(kind) => Some(Translation::Nested(kind)),
                 _ => None,
             });
-            // Release 23865a62, for which the catalog is empty, reports no table for any column.
+            // Blank the column's table and number if no identifiers are mapped. That is so for the database of release
+            // 0.2.0, which reports no table for any column.
             if self.shown.0.is_empty() {
                 column[..6].fill(0);
             }

@@ -2,8 +2,9 @@
 //! Equal versions give equal bytes.
 //!
 //! Both forms are sequences of length-prefixed records. A copy has the changes of the schema, the rows of each table in
-//! the order of their values, the sequences, and the last entries without their effects. In both forms the first entry
-//! is the one on which the later entries build, so that the receiver can recognise its own history.
+//! the order of their values, the sequences, and the last entries of the commit log without their row changes. In both
+//! forms the first entry is the one on which the later entries build, so that the receiver can recognise its own
+//! history.
 
 use std::collections::VecDeque;
 use std::io::{self, Read};
@@ -40,7 +41,7 @@ pub enum Record {
     Segment(Segment),
     #[prost(message, tag = "3")]
     Entry(Entry),
-    /// The last record. It holds the position after which no entry is left out.
+    /// The last record of an export. It holds the log position after which the export leaves out no entry.
     #[prost(uint64, tag = "4")]
     End(u64),
 }
@@ -53,7 +54,8 @@ pub fn read_record(reader: &mut dyn Read) -> Result<Record> {
     Envelope::decode(Bytes::from(bytes))?.record.context("a record is of a later release")
 }
 
-/// The bytes of a copy or of changes, read from one snapshot as fast as the caller consumes them.
+/// The bytes of a full copy of the database or of a range of its commit log, read from one snapshot as fast as the
+/// caller consumes them.
 pub struct Export {
     source: Source,
     unread: Bytes,

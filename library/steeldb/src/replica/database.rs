@@ -1,4 +1,5 @@
-//! Applies effects to a replica's tables, and logs them in the same transaction. The tables change in no other way.
+//! Applies a committed transaction's changes (effects) to a replica's tables, and logs them in the same transaction.
+//! The tables change in no other way.
 //!
 //! Whether effects apply depends on the rows that the tables hold, never on where they are stored.
 
@@ -19,17 +20,19 @@ use crate::sql::{self, Scope};
 /// The most bytes of rows that one statement applies.
 const BATCH_BYTES: usize = 16 << 20;
 
-/// Up to this many old rows are looked up one by one. For more rows, one scan of the candidates is never much slower.
+/// Up to this many rows to delete are looked up one by one. For more rows, one scan of the candidates is never much
+/// slower.
 const FEW_ROWS: usize = 4;
 
-/// The bytes that an entry of the log takes besides its effects.
+/// The bytes that an entry of the commit log takes besides the transaction's changes.
 const ENTRY_BYTES: u64 = 128;
 
 /// The parameter types of a table's prepared statements, as the end of a Parse message: twice `text[]`.
 const ARRAY_TYPES: &[u8] = &[0, 2, 0, 0, 3, 241, 0, 0, 3, 241];
 const TEXT: u32 = 25;
 
-/// A start may go back this many checkpoints: the newest may be unsaved, and the one before it damaged.
+/// The commit log keeps the entries since this many checkpoints, because a start may go back that far: the newest may
+/// be unsaved, and the one before it damaged.
 const CHECKPOINTS_KEPT: usize = 3;
 
 /// The query for all sequences. [`sequence`] reads its rows.
@@ -43,36 +46,37 @@ pub struct Database {
     pub version: u64,
     pub pruned: u64,
     logged_bytes: u64,
-    /// The versions at the last checkpoints.
+    /// The positions of the commit log at the last checkpoints, oldest first.
     checkpoints: VecDeque<u64>,
 }
 
-/// An operation that the database has stored.
+/// An entry of the commit log, which the database stores together with the changes of an ordered operation.
 #[derive(Clone, PartialEq, Message)]
 pub struct Entry {
     #[prost(uint64, tag = "1")]
     pub position: u64,
-    /// A hash of the previous stamp, the operation's agreed random bytes, and whether the operation committed. So two
-    /// logs with the same stamp have the same commits up to that entry.
+    /// A hash of the previous log entry's stamp, the operation's agreed random bytes, and whether the operation
+    /// committed. So two logs with the same stamp have the same commits up to that entry.
     #[prost(bytes = "bytes", tag = "2")]
     pub stamp: Bytes,
     /// Empty for a commit. Otherwise the encoded outcome of a refusal that could not be recomputed at a replay.
     #[prost(bytes = "bytes", tag = "3")]
     pub outcome: Bytes,
-    /// The encoded effects. `None` if the entry came as part of a copy.
+    /// The transaction's encoded changes. `None` if the entry came as part of a full copy of the database.
     #[prost(bytes = "bytes", optional, tag = "4")]
     pub effects: Option<Bytes>,
 }
 
-/// Whether other transactions have committed since the snapshot. If not, PostgreSQL has checked the foreign keys
-/// already.
+/// Whether other transactions have committed since the snapshot of the transaction that is applied. If not, PostgreSQL
+/// has checked the foreign keys already, when it ran the statements.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Rivals {
     None,
     Some,
 }
 
-/// The names of the prepared statements that apply effects to one table. See `steeldb.plan`.
+/// The names of the prepared statements that apply a commit's row changes to one table. The SQL function `steeldb.plan`
+/// writes them.
 struct Plan {
     deletion: String,
     /// A deletion for a few rows. It stops at the first match, but may read all rows with an equal key for each.
@@ -86,8 +90,8 @@ struct Plan {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Updates {
-    /// Updates rows in place, as the effects advise. A table without a unique key gets its rows in the order of writing
-    /// instead.
+    /// Updates rows in place, pairing old and new rows as the commit suggests. A table without a unique key gets its
+    /// rows in the order of writing instead.
     InPlace,
     /// Deletes the old rows and then inserts the new ones. No key ever exists twice in between, so this fails only if
     /// the result breaks a constraint.
@@ -108,7 +112,7 @@ impl Database {
         Ok(Self { connection, plans: HashMap::new(), version, pruned, logged_bytes, checkpoints: VecDeque::new() })
     }
 
-    /// The entry at this position, without its effects.
+    /// The entry of the commit log at this position, without the transaction's changes.
     pub async fn recall(&mut self, position: u64) -> Result<Option<Entry>> {
         let sql = "SELECT stamp, outcome FROM steeldb.log WHERE position = $1::int8";
         Ok(match self.connection.call(sql, &[&position.to_be_bytes()]).await?.pop().as_deref() {
@@ -119,7 +123,8 @@ impl Database {
         })
     }
 
-    /// Applies the effects and logs the entry. If the effects do not apply, changes nothing and returns the reason.
+    /// Applies a transaction's changes, and adds `entry` to the commit log. If the changes do not apply, changes
+    /// nothing and returns the reason.
     pub async fn commit(&mut self, entry: &Entry, effects: &Effects, rivals: Rivals) -> Result<Option<Report>> {
         let has_advice = effects.segments.iter().flat_map(|segment| &segment.tables).any(Table::has_advice);
         // Never update in place together with a change of the schema. Whether a new index covers the old version of an
@@ -166,7 +171,7 @@ impl Database {
         self.forget_plans().await
     }
 
-    /// Adds an entry of a copy.
+    /// Adds an entry from another member's copy of the database to the commit log.
     pub async fn log(&mut self, entry: &Entry) -> Result<()> {
         self.logged_bytes = self.queue_entry(entry);
         self.connection.queue_sync();
@@ -185,7 +190,7 @@ impl Database {
         bytes
     }
 
-    /// Adds rows and values of sequences of a copy.
+    /// Adds rows and sequence values from another member's copy of the database.
     pub async fn load(&mut self, segment: &Segment) -> Result<()> {
         self.apply(segment, Rivals::None, Updates::Split).await
     }
@@ -220,8 +225,8 @@ impl Database {
         self.run_statement(statement, scope).await
     }
 
-    /// Updates the `touched` rows to their own values. A table without a unique key is left out, since finding its rows
-    /// would take a scan.
+    /// Updates the rows that the transaction rewrote unchanged to their own values, so that a concurrent FOR UPDATE
+    /// fails. A table without a unique key is left out, since finding its rows would take a scan.
     async fn touch(&mut self, segment: &Segment) -> Result<()> {
         let mut has_any = false;
         for table in &segment.tables {
@@ -318,8 +323,8 @@ impl Database {
             return Ok(());
         }
         let needed = self.checkpoints.front().copied().filter(|_| self.checkpoints.len() + 1 >= CHECKPOINTS_KEPT);
-        // Estimate the size, because the functions that measure files are refused to this role or wait for clients'
-        // locks.
+        // Estimate the database's size from `pg_class`, because the functions that measure files are refused to this
+        // role or wait for clients' locks.
         let size = "SELECT sum(relpages) * current_setting('block_size')::int8 FROM pg_class";
         let kept = LOG_BYTES_MIN.max(self.connection.text(size).await?.parse::<u64>()? / 4);
         let (first, oldest) = (needed.unwrap_or(0), self.logged_bytes.saturating_sub(kept));
@@ -333,8 +338,8 @@ impl Database {
         Ok(())
     }
 
-    /// Deletes the entries before `position`, which is an SQL expression, and records that those up to `pruned` are
-    /// missing. Waits for the disk.
+    /// Deletes the commit log's entries before `position`, which is an SQL expression, and records that those up to
+    /// `pruned` are missing. Waits for the disk.
     pub async fn prune(&mut self, position: &str, pruned: u64) -> Result<()> {
         let sql = format!(
             "BEGIN; SET LOCAL synchronous_commit = on; \

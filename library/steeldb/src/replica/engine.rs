@@ -1,5 +1,5 @@
-//! What the ordered operations do: open transactions, commit their effects, grant advisory locks, and replace the
-//! master.
+//! What the ordered operations do: open transactions, commit their changes, grant advisory locks, and replace the
+//! master (the replica that runs statements).
 //!
 //! After a start, the database may be ahead of the replayed operations. Its log then tells the outcome of each, so no
 //! commit is decided twice.
@@ -29,11 +29,11 @@ use crate::sql::Scope;
 pub struct Engine {
     pub books: Books,
     transactions: Transactions,
-    /// The connection on which the statements of proxies of release 23865a62 run in the order.
+    /// The PostgreSQL connection that runs the statements which proxies of release 0.2.0 submit for ordering.
     ordered: Option<Connection>,
 }
 
-/// An operation of a current proxy, or of a proxy of release 23865a62.
+/// An operation of a current proxy, or of a proxy of release 0.2.0.
 pub enum Ordered {
     Current(Operation),
     Former(messages::Operation),
@@ -43,7 +43,8 @@ impl Engine {
     /// Continues from a checkpoint's state. The database must have every commit that the state records.
     pub async fn restore(books: Books, mut transactions: Transactions, database: &mut Database) -> Result<Self> {
         ensure!(database.version >= books.stored, Unfit::Behind);
-        // If the entry is pruned, the next checkpoint or entry that the replica meets shows whether the tables fit.
+        // Check that the commit log has the same entry as the checkpoint. If that entry is pruned, the next checkpoint
+        // or entry that the replica meets shows whether the tables fit.
         let last = database.recall(books.stored).await?;
         ensure!(last.map_or(books.stored <= database.pruned, |entry| entry.stamp == books.stamp), Unfit::OtherCommits);
         for (transaction, open) in &books.register.open {
@@ -170,7 +171,8 @@ impl Engine {
             refusal.is_none()
         };
         if !is_committed {
-            // The failed attempt to change the schema may have ended the snapshots of the open transactions.
+            // Close all open transactions, because the failed attempt to change the schema may have ended their
+            // snapshots.
             if shows_through_snapshots(&effects) {
                 self.transactions.close_all(&mut self.books.register).await?;
             }
@@ -188,7 +190,8 @@ impl Engine {
         if ends_all { self.transactions.close_all(&mut self.books.register).await } else { Ok(()) }
     }
 
-    /// Ends a transaction of a proxy of release 23865a62, by this replica's own verdict.
+    /// Ends a transaction of a proxy of release 0.2.0. This replica runs the statements again, and decides by its own
+    /// comparison of the answers.
     ///
     /// A replica that has restarted since the BEGIN lacks the transaction's snapshot. So a transaction that writes runs
     /// on the current state, as if it began here.
@@ -205,7 +208,7 @@ impl Engine {
                             verdict
                         }
                         // Do not stop the replica: a timeout that the transaction sets, or a full lock table, hits the
-                        // replica's own queries in the run too.
+                        // replica's own queries in that transaction too.
                         Err(trouble) => former::unchecked(&trouble),
                     };
                     self.transactions.master.remember(self.books.register.checks, verdict);
@@ -221,8 +224,8 @@ impl Engine {
                 self.books.note_entry(at, &refusal);
                 if refusal.is_empty() {
                     self.count_commit(script.ends_all()).await?;
-                    // A replay could not recover this commit's keys, so every older transaction with a key must
-                    // conflict.
+                    // A replay after a restart could not recover which rows this commit has changed. So treat it as
+                    // conflicting with every older transaction that has row hashes to check.
                     self.books.certifier.forget(self.books.register.commits);
                 }
                 if refusal.is_empty() { Outcome::of(Verdict::Done) } else { Outcome::decode(refusal)? }
@@ -231,8 +234,8 @@ impl Engine {
         self.close(finish.transaction).await.map(|()| outcome)
     }
 
-    /// Runs a writing transaction of release 23865a62 and logs its outcome. Returns the encoded refusal, or nothing for
-    /// a commit.
+    /// Runs a writing transaction of release 0.2.0 and logs its outcome. Returns the encoded refusal, or nothing for a
+    /// commit.
     async fn run_and_store(
         &mut self,
         database: &mut Database,
@@ -276,7 +279,8 @@ impl Engine {
             Some(connection) => connection,
             None => Connection::open(runs.socket(), Role::Ordered, DATABASE).await?,
         };
-        // Use a separate memory budget, since the verdict must not depend on what else this replica runs.
+        // Use a separate memory budget, since the result of an ordered operation must not depend on what else this
+        // replica runs.
         let (dialect, session, charge) = (Dialect::WithoutHints, &Session::default(), Budget::default().charge());
         let mut run = Run::begin(connection, Beginning { dialect, snapshot, open, session, catalog: None, charge });
         let verdict = script.run_and_compare(&mut run, dialect, &self.transactions.precedence).await?;
@@ -284,7 +288,8 @@ impl Engine {
     }
 }
 
-/// Applies effects with precedence over all runs. Returns the reason if the effects do not apply.
+/// Applies a committed transaction's changes, and rolls back any unordered transaction that blocks them. Returns the
+/// reason if the changes do not apply.
 pub async fn apply(
     transactions: &mut Transactions,
     database: &mut Database,
@@ -295,8 +300,8 @@ pub async fn apply(
     let process = database.connection.process;
     if shows_through_snapshots(effects) {
         transactions.runs.preempt(Applying::Schema).await;
-        // Terminate the clients' busy sessions. A run could still move the counter of a sequence, and an export would
-        // see the change of the schema.
+        // Terminate the clients' busy PostgreSQL sessions. An unordered transaction could still advance an SQL
+        // sequence, and a copy for another member would see the change of the schema.
         transactions.precedence.terminate("usename = 'client' AND state <> 'idle'").await?;
     }
     let commit = async |database: &mut Database| database.commit(entry, effects, rivals).await;
@@ -310,14 +315,14 @@ pub async fn apply(
     transactions.precedence.run_ordered(database, commit).await
 }
 
-/// Whether older snapshots would see the effects. That holds for changes of the schema and TRUNCATE, because the
+/// Whether older snapshots would see these changes. That holds for changes of the schema and TRUNCATE, because the
 /// catalogs and the files of tables have no snapshots.
 fn shows_through_snapshots(effects: &Effects) -> bool {
     effects.statements().any(|statement| Scope::of(&statement.step.sql) != Some(Scope::Analyze))
 }
 
-/// The entry that the database has already stored for the operation at `at`, when it is ahead of the replay. `None` if
-/// the operation stored nothing.
+/// The commit log's entry for the operation at `at`, when the database is ahead of the replay after a restart. `None`
+/// if the operation logged nothing.
 async fn recall(database: &mut Database, books: &Books, at: &At<'_>) -> Result<Option<Entry>> {
     ensure!(at.position() > database.pruned, Unfit::Ahead);
     let entry = database.recall(at.position()).await?;

@@ -1,8 +1,8 @@
-//! Support for release 23865a62, whose proxies order statements, and whose replicas run those statements again.
+//! Support for release 0.2.0, whose proxies order statements, and whose replicas run those statements again.
 //!
 //! Every group begins in that release's mode, and leaves it with the first operation of a current proxy. Until then its
-//! results and checkpoints are those of release 23865a62, so replicas can be upgraded one by one, and old journals
-//! replay unchanged.
+//! results and checkpoints are those of release 0.2.0, so replicas can be upgraded one by one, and old journals replay
+//! unchanged.
 
 pub mod engine;
 mod history;
@@ -47,12 +47,13 @@ impl<'a> Script<'a> {
         self.steps.iter().filter(|(step, _)| step.mode() == Mode::Run).map(|(_, statement)| statement.kind)
     }
 
-    /// Whether committing the script aborts all open transactions.
+    /// Whether committing this transaction aborts all open ones, because it changes the schema, truncates or analyzes.
     pub fn ends_all(&self) -> bool {
         self.kinds().any(|kind| matches!(kind, Kind::Schema | Kind::Maintenance))
     }
 
-    /// Runs the script with precedence over all other work, and compares its answers with the claimed ones.
+    /// Runs the transaction's statements ahead of all unordered work, and compares their answers with those that the
+    /// proxy claims.
     pub async fn run_and_compare(&self, run: &mut Run, dialect: Dialect, precedence: &Precedence) -> Result<Verdict> {
         let steps: Vec<_> = self.steps.iter().map(|(written, statement)| step(written, statement, dialect)).collect();
         if let Some(first) = self.steps.iter().position(|(written, statement)| writes(written, statement)) {
@@ -74,7 +75,8 @@ impl<'a> Script<'a> {
             _ if errors.iter().any(Report::is_conflict) => Verdict::Conflict,
             true => Verdict::Done,
             false if is_stable => Verdict::Refuted,
-            // A correct master may have given these answers at the time, so the difference proves no fault.
+            // The answers differ, but they can depend on concurrent commits. A correct replica may have given the
+            // claimed ones at the time, so the difference proves no fault.
             false => Verdict::Conflict,
         })
     }
@@ -99,8 +101,8 @@ pub fn check_health(error: &Report) -> Result<()> {
     if error.is_own_trouble() { Err(error.clone().into()) } else { Ok(()) }
 }
 
-/// The verdict on a script that commits nothing and whose check has failed at this replica. The verdict is not part of
-/// the ordered result, so it may differ from the other replicas'.
+/// The verdict on a transaction that commits nothing, if this replica has failed to run it again. The verdict is not
+/// part of the ordered result, so it may differ from the other replicas'.
 pub fn unchecked(trouble: &anyhow::Error) -> Verdict {
     tracing::warn!("cannot check the answers to a proxy of release 23865a62: {trouble:#}");
     Verdict::Conflict

@@ -1,4 +1,5 @@
-//! What a replica does outside the order: it runs statements as the master, or checks those that another has run.
+//! What a replica does without ordering: it runs a transaction's statements for a proxy (as that transaction's master),
+//! or runs them again to check another replica's answers.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -29,11 +30,12 @@ use crate::sql::Tokens;
 /// because that number may come from a Byzantine member.
 const COMMITS_WAIT_MAX: Duration = Duration::from_secs(2);
 
-/// How long an answer waits for a commit that may end its run. Also how long a new run waits for a change of the
-/// schema.
+/// How long an answer is held back while a commit is applied that may roll its transaction back. Also how long a new
+/// transaction is held back while a change of the schema waits for its locks.
 const HOLD_MAX: Duration = Duration::from_secs(1);
 
-/// Answers the statements of the transactions that use this replica as their master. Pass it to `NodeConfig::direct`.
+/// Runs the statements that proxies send to this replica alone, either to answer them or to check another replica's
+/// answers. Pass it to `NodeConfig::direct`.
 #[derive(Clone)]
 pub struct Master(Arc<Shared>);
 
@@ -45,7 +47,8 @@ struct Shared {
     /// When a change of the schema began to wait for its locks. Each commit takes those locks away again, so the change
     /// would starve if new transactions kept coming.
     schema_waits_since: Mutex<Option<Instant>>,
-    /// This replica's verdicts of the last checks for proxies of release 23865a62, by their numbers.
+    /// For proxies of release 0.2.0: this replica's verdicts on the answers of the last transactions that committed
+    /// nothing, by the number that each ordered outcome names.
     verdicts: Mutex<BTreeMap<u64, Verdict>>,
 }
 
@@ -132,7 +135,8 @@ impl Shared {
         Ok(reply)
     }
 
-    /// Delays the answer to a ping while PostgreSQL is silent, so that a proxy leaves this master after its timeout.
+    /// Delays the answer to a ping while this replica's PostgreSQL does not answer, so that a proxy moves to another
+    /// replica after its timeout.
     async fn await_postgresql(&self) -> Result<(), Status> {
         let answering = async {
             while self.is_silent.load(Ordering::Relaxed) {
@@ -158,8 +162,8 @@ impl Shared {
                 sleep(Duration::from_millis(10)).await;
             }
         }
-        // End any export to another member. It would keep its locks for as long as that member likes, and would end at
-        // the commit anyway.
+        // Before a change of the schema, end any copy of the database that another member is downloading. The copy
+        // would keep its locks for as long as that member likes, and would end at the commit anyway.
         if script.steps.iter().any(changes_tables) {
             self.precedence.terminate(&format!("application_name = '{EXPORT}'")).await.map_err(|_| Status::Unable)?;
         }
@@ -195,9 +199,9 @@ impl Shared {
         };
         let relies_on_locks = is_live || !effects.is_empty();
         let is_kept = self.runs.give_back(transaction, &turn, run, effects).await;
-        // Delay the reply while a commit is being applied. The statement may have got a lock that the committing
-        // transaction's effects are about to take back. And with an advisory lock, the reply must count the commit of
-        // the lock's last holder, or the two transactions would conflict.
+        // Delay the reply while a commit is being applied. The statement may have got a lock that will be taken from it
+        // again to apply the commit. And with an advisory lock, the reply must count the commit of the lock's last
+        // holder, or the two transactions would conflict.
         let has_locks = reply.answer.as_ref().is_some_and(|piece| !piece.locks.is_empty());
         let Seen { commits, applying, .. } = *self.runs.seen.borrow();
         let awaits_holder = has_locks && applying == Some(Applying::RowsOfHolder);
@@ -218,8 +222,8 @@ impl Shared {
         Ok(reply)
     }
 
-    /// Runs `work`, and abandons it soon after the request has lost its turn. The run's connection then closes, which
-    /// ends its statement.
+    /// Runs `work`, and abandons it soon after this request has lost the use of the transaction to another request or
+    /// to work of higher priority. The PostgreSQL connection then closes, which ends its statement.
     async fn during<T>(
         &self,
         transaction: u64,
@@ -241,7 +245,8 @@ impl Shared {
         result
     }
 
-    /// Runs the steps as `kind` demands. Returns the reply, and the effects that the replica endorses.
+    /// Runs the statements as `kind` demands. Returns the reply, and the transaction's encoded changes if the replica
+    /// endorses them.
     async fn perform(&self, run: &mut Run, kind: RequestKind, rank: Rank, steps: &[Step]) -> Result<(Reply, Bytes)> {
         let (mut reply, process) = (Reply::from(Status::Done), run.connection.process);
         if let RequestKind::Answer | RequestKind::More = kind {
@@ -295,7 +300,8 @@ impl Shared {
         Ok(piece)
     }
 
-    /// Answers a proxy of release 23865a62. An empty reply to a statement tells that proxy that this replica is unfit.
+    /// Answers a proxy of release 0.2.0. An empty reply to a statement tells that proxy that this replica cannot run
+    /// it.
     async fn answer_former(&self, question: Bytes, owner: &Owner) -> Option<Bytes> {
         let Question { transaction, step, commits, check } = Question::decode(question).ok()?;
         let has_caught_up = |seen: &Seen| seen.begun >= transaction && seen.commits >= commits && seen.checks >= check;
@@ -333,8 +339,8 @@ impl Shared {
             Ok((run, whole))
         };
         let (run, whole) = self.during(transaction, &turn, working).await.map_err(gone)?;
-        // Roll back after a circumstantial error, because the proxy gives the transaction up and counts on its locks
-        // being free.
+        // Roll back after an error that is due to timing or resources, such as a conflict, because the proxy gives the
+        // transaction up and counts on its locks being free.
         let run = if whole.error().is_some_and(Report::is_circumstantial) {
             self.runs.roll_back(Some(run)).await;
             None
@@ -349,7 +355,7 @@ impl Shared {
     }
 }
 
-/// Whether the step may need an exclusive lock on a table.
+/// Whether the statement may need an exclusive lock on a table.
 fn takes_tables(step: &Step) -> bool {
     changes_tables(step) || begins_with(step, &["lock"])
 }

@@ -1,4 +1,5 @@
-//! Resolves lock conflicts by rank: ordered work goes before checks, and checks go before a master's speculative runs.
+//! Resolves lock conflicts in PostgreSQL by priority. Ordered work goes first, then runs that check another replica's
+//! answers, and last the first runs of statements for a proxy.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -11,7 +12,8 @@ use super::database::Database;
 use super::runs::{Rank, Runs};
 use crate::postgres::{Connection, Role, process_state};
 
-/// How soon work is suspected of waiting for a lock, if there are runs of a lower rank. Otherwise `PAUSE_MAX` applies.
+/// How soon a statement is suspected of waiting for a lock, if transactions of lower priority are running. Otherwise
+/// `PAUSE_MAX` applies.
 const PAUSE_MIN: Duration = Duration::from_millis(5);
 const PAUSE_MAX: Duration = Duration::from_millis(200);
 
@@ -19,12 +21,12 @@ const PAUSE_MAX: Duration = Duration::from_millis(200);
 /// caches.
 pub const GRACE: Duration = Duration::from_millis(50);
 
-/// How long a check waits for a lock. Two checks may wait for each other at different replicas, where no PostgreSQL
-/// sees the deadlock.
+/// How long a replica waits for a lock when it runs a transaction again to check it. Two such transactions may wait for
+/// each other at different replicas, where no PostgreSQL sees the deadlock.
 const CHECK_WAIT_MAX: Duration = Duration::from_secs(2);
 
-/// Ends the sessions that block work of a higher rank. Each runtime has its own instance, since a connection works only
-/// while the runtime that opened it runs.
+/// Ends the PostgreSQL sessions that block work of higher priority. Each tokio runtime has its own instance, since a
+/// connection works only while the runtime that opened it runs.
 pub struct Precedence {
     runs: Arc<Runs>,
     owner: Mutex<Option<Connection>>,
@@ -35,8 +37,8 @@ impl Precedence {
         Self { runs, owner: Mutex::default() }
     }
 
-    /// Waits for `work`, which runs in the PostgreSQL process `process`, and ends the runs of a lower rank that block
-    /// it.
+    /// Waits for `work`, which runs in the PostgreSQL process `process`, and rolls back the transactions of lower
+    /// priority than `rank` that block it.
     pub async fn enforce<T>(&self, process: u32, rank: Rank, work: impl Future<Output = Result<T>>) -> Result<T> {
         let mut work = std::pin::pin!(work);
         let mut pause = if self.runs.has_runs_below(rank) { PAUSE_MIN } else { PAUSE_MAX };
@@ -51,14 +53,15 @@ impl Precedence {
                 blocked = (blockers, Instant::now());
             }
             for blocker in &blocked.0 {
-                // Cancel a busy blocker, which may be waiting for a lock itself. Check again that it blocks, because
-                // its process may already serve another run.
+                // Cancel the statement of a blocking session, which may be waiting for a lock itself. Check again that
+                // it blocks, because its process may already serve another transaction.
                 if self.runs.evict(*blocker, rank).await {
                     let cancel = format!("SELECT pg_cancel_backend({blocker}) WHERE {blocker} IN ({blocking})");
                     self.run(&cancel).await?;
                 }
             }
-            // This ends autovacuum too, but never an operator's session.
+            // Terminate the sessions that still block ordered work after the grace period. This ends autovacuum too,
+            // but never an operator's session.
             if rank == Rank::Ordered && blocked.1.elapsed() > GRACE {
                 self.terminate(&format!(
                     "pid = ANY (pg_blocking_pids({process})) AND usename IS DISTINCT FROM 'owner'"
@@ -70,8 +73,8 @@ impl Precedence {
         }
     }
 
-    /// Does ordered work on the database ahead of all runs, whether they hold the locks that it needs or fill the lock
-    /// table.
+    /// Does ordered work on the database ahead of all unordered transactions, which are rolled back if they hold locks
+    /// that it needs or fill PostgreSQL's lock table.
     pub async fn run_ordered<T>(
         &self,
         database: &mut Database,
@@ -79,7 +82,8 @@ impl Precedence {
     ) -> Result<T> {
         let (process, mut since) = (database.connection.process, None);
         loop {
-            // Do not retry after an error of `enforce` itself, which leaves the work half done.
+            // Retry only errors of the work. An error while ending the blocking sessions leaves the work half done, and
+            // is returned at once.
             match self.enforce(process, Rank::Ordered, async { Ok(work(database).await) }).await? {
                 Err(error) => self.runs.make_room(error, &mut since).await?,
                 done => return done,

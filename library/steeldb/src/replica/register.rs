@@ -1,4 +1,5 @@
-//! The replicated state beside the tables: who is master, and which transactions are open. Does no I/O.
+//! The replicated state beside the tables: which replica is master and so runs statements, and which transactions are
+//! open. Does no I/O.
 
 use std::collections::BTreeMap;
 
@@ -17,15 +18,16 @@ pub struct Register {
     /// The number of the newest transaction or holder of advisory locks.
     #[prost(uint64, tag = "2")]
     pub begun: u64,
-    /// How often the master has been replaced.
+    /// How often the master (the replica that runs statements) has been replaced.
     #[prost(uint64, tag = "3")]
     pub term: u64,
     #[prost(btree_map = "uint64, message", tag = "4")]
     pub open: BTreeMap<u64, Open>,
-    /// For each client key that recently replaced a master, the time in ms at which its allowance is full again.
+    /// For each client key that recently had the master replaced, the time in ms at which its rate limit for such
+    /// requests is fully restored.
     #[prost(btree_map = "string, uint64", tag = "5")]
     deposers: BTreeMap<String, u64>,
-    /// The number of checked transactions of release 23865a62 that committed nothing.
+    /// How many transactions of proxies of release 0.2.0 have ended with only a check of their answers, and no commit.
     #[prost(uint64, tag = "6")]
     pub checks: u64,
 }
@@ -38,7 +40,7 @@ pub struct Open {
     pub snapshot: u64,
     #[prost(uint64, tag = "4")]
     pub time_ms: u64,
-    /// The transaction's time, which is unique among all transactions. Release 23865a62 lacks this and the following
+    /// The transaction's time, which is unique among all transactions. Release 0.2.0 lacks this and the following
     /// fields, which then are zero and take no bytes.
     #[prost(uint64, tag = "5")]
     pub time_us: u64,
@@ -75,8 +77,8 @@ impl Register {
         self.begin_within(open, OPEN_MAX, OPEN_PER_CLIENT_MAX)
     }
 
-    /// Opens a spare transaction. Spares may use only half of each limit, which leaves room for the transactions that
-    /// are needed.
+    /// Opens a transaction in advance, so that a later BEGIN needs no consensus round. Such spares may use only half of
+    /// each limit on open transactions, which leaves room for those that are needed.
     pub fn begin_spare(&mut self, open: Open) -> Option<u64> {
         self.begin_within(open, OPEN_MAX / 2, OPEN_PER_CLIENT_MAX / 2)
     }
@@ -104,7 +106,7 @@ impl Register {
         self.open.iter().filter(|(_, open)| now_ms > until_ms(open)).map(|(transaction, _)| *transaction).collect()
     }
 
-    /// The member that is master.
+    /// The id of the member that is master, to which proxies send their statements. The role rotates with each term.
     pub fn master(&self, at: &At<'_>) -> u32 {
         let members = at.membership().members();
         members[(self.term % members.len() as u64) as usize].id
@@ -124,7 +126,8 @@ impl Register {
         Outcome { master: self.master(at), term: self.term, commits: self.commits, ..outcome }
     }
 
-    /// Ends `term`, if it is the current term and the client has not used up its allowance.
+    /// Replaces the master by ending `term`, if that is the current term and the client has not exceeded its rate limit
+    /// for such requests.
     fn depose(&mut self, term: u64, client: String, now_ms: u64) -> bool {
         self.deposers.retain(|_, until_ms| *until_ms > now_ms);
         let until_ms = self.deposers.get(&client).unwrap_or(&now_ms) + DEPOSAL_PAUSE_MS;

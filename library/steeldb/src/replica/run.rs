@@ -1,5 +1,5 @@
-//! One replica's run of a transaction, on a separate connection. A run yields answers and effects, and is then rolled
-//! back.
+//! One replica's run of a transaction, on a separate connection. A run yields the statements' answers and the
+//! transaction's changes, and is then rolled back.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -24,31 +24,31 @@ use crate::wire::{self, Frame};
 
 const NOTICES_MAX: usize = 1000;
 
-/// SQL that fails a step that has written. A proxy of release 23865a62 shows no hints, so the message includes the
-/// remedy.
+/// SQL that fails a statement that has written before any statement whose text shows a write. A proxy of release 0.2.0
+/// shows no hints, so the message includes the remedy.
 const REFUSE_WRITES: &str = "; SELECT steeldb.refuse('this query writes, and a proxy of release 23865a62 commits that \
     only after an INSERT, UPDATE or DELETE of the same transaction; send one first, or upgrade the proxy', '') \
     FROM steeldb.finish() WHERE changes <> '0'";
 
-/// Which database a run uses, and which release's proxy it serves.
+/// Which database a transaction runs on, and of which release its proxy is.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Dialect {
-    /// The database and proxy of release 23865a62. The caller has checked and rewritten the statements by that
-    /// release's rules.
+    /// The database and proxy of release 0.2.0. The caller has checked and rewritten the statements by that release's
+    /// rules.
     Former,
-    /// The current database, for a proxy of release 23865a62, which does not pass the master's draws on to other
-    /// replicas.
+    /// The current database, for a proxy of release 0.2.0, which does not tell other replicas which values the first
+    /// replica took from SQL sequences.
     WithoutHints,
     Current,
 }
 
 pub struct Beginning<'a> {
     pub dialect: Dialect,
-    /// The name of an exported snapshot. Without one, the run sees the current state.
+    /// The name of an exported snapshot. The transaction runs on that snapshot. Without one, it sees the current state.
     pub snapshot: Option<&'a str>,
     pub open: &'a Open,
     pub session: &'a Session,
-    /// The catalog of the snapshot, if it is already known.
+    /// What the replica knows of the schema at the transaction's snapshot, if that is already loaded.
     pub catalog: Option<Arc<Catalog>>,
     pub charge: Charge,
 }
@@ -57,28 +57,30 @@ pub struct Run {
     pub connection: Connection,
     dialect: Dialect,
     time_us: u64,
-    /// `None` while the catalog must be read again.
+    /// What the replica knows of the schema. `None` while that must be read from PostgreSQL again, as after a change of
+    /// the schema.
     catalog: Option<Arc<Catalog>>,
     has_changed_schema: bool,
     has_locked: bool,
     capture: Capture,
-    /// The number of queries that began the transaction and whose answers are still to be read. `unread` holds such
-    /// steps.
+    /// The number of the replica's own queries that began the transaction, and whose answers are still to be read.
+    /// `unread` holds the client's statements whose answers are still to be read.
     unread_queries: usize,
     unread: VecDeque<Unread>,
     has_failed: bool,
-    /// See [`Answer::settings`].
+    /// The settings that the transaction has changed and that PostgreSQL reports to drivers: see [`Answer::settings`].
     settings: BTreeMap<String, String>,
-    /// The number of steps queued so far.
+    /// The number of the client's statements queued so far.
     pub steps: u64,
-    /// The number of the first step that may write, from 0.
+    /// The number of the first statement that may write, from 0.
     first_write: u64,
 }
 
-/// A queued step whose answer is not read yet, with the replica's own queries around it.
+/// A client's statement whose answer is not read yet, with the replica's own queries around it.
 #[derive(Default)]
 struct Unread {
-    /// How many of these queries, including the step, are still unanswered. `after` counts those that follow the step.
+    /// How many queries are still unanswered, counting the client's statement and the replica's own queries around it.
+    /// `after` counts those that follow the statement.
     queries: usize,
     after: usize,
     is_described: bool,
@@ -101,8 +103,8 @@ impl Run {
             _ = write!(sql, "SET LOCAL steeldb.now_ms = '{}'", open.time_ms);
             catalog = Some(Arc::default());
         } else {
-            // Discard sequence caches and prepared statements. Both outlast the rollback of the connection's last run,
-            // which may have been another client's.
+            // Discard sequence caches and prepared statements. Both outlast the rollback of the connection's last
+            // transaction, which may have been another client's.
             _ = write!(
                 sql,
                 "DISCARD SEQUENCES; DEALLOCATE ALL; SELECT steeldb.set_all({})",
@@ -131,15 +133,15 @@ impl Run {
         }
     }
 
-    /// Lets the steps from number `step` on write. A transaction of a proxy of release 23865a62 is committed only if
+    /// Lets the statements from number `step` on write. A transaction of a proxy of release 0.2.0 is committed only if
     /// the text of one of its statements shows a write. It is unknown whether such a statement will follow, so a query
     /// that writes before the first one fails.
     pub fn allow_writes_from(&mut self, step: u64) {
         self.first_write = self.first_write.min(step);
     }
 
-    /// The catalog of the run's snapshot, which other runs can share. `None` if it is not loaded or this run has
-    /// changed the schema.
+    /// What this transaction has loaded about the schema, which other transactions can share. `None` if nothing is
+    /// loaded or this transaction has changed the schema.
     pub fn shared_catalog(&self) -> Option<Arc<Catalog>> {
         self.catalog.clone().filter(|_| !self.has_changed_schema)
     }
@@ -153,7 +155,7 @@ impl Run {
         !self.unread.is_empty()
     }
 
-    /// Runs steps in one pipeline, pausing only where a step needs the catalog as an earlier step leaves it.
+    /// Runs statements in one pipeline, pausing only where a statement needs the schema as an earlier one leaves it.
     pub async fn replay(&mut self, steps: &[Step], mut on_piece: impl FnMut(usize, Answer)) -> Result<()> {
         let mut read = 0;
         for step in steps.iter().map(Some).chain([None]) {
@@ -171,7 +173,8 @@ impl Run {
     }
 
     pub async fn queue(&mut self, step: &Step) -> Result<()> {
-        // Wait for the BEGIN's answer first. Even a BEGIN can be cancelled, and a step after it would then commit.
+        // Wait for the BEGIN's answer first. Even a BEGIN can be cancelled, and a statement after it would then commit
+        // by itself.
         self.read_beginning().await?;
         self.steps += 1;
         let is_described = step.statement.mode() != Mode::Run;
@@ -251,13 +254,13 @@ impl Run {
         Ok(())
     }
 
-    /// The next piece of the oldest answer.
+    /// Reads the next piece of the answer to the oldest statement that is still unanswered.
     pub async fn read(&mut self) -> Result<Answer> {
         self.read_beginning().await?;
         let mut unread = self.unread.pop_front().context("no step waits for its answer")?;
         let (mut piece, mut bytes) = (Answer::default(), 0);
         while unread.queries > 0 {
-            // Do not split once the piece has its command tag, which must go with the last piece.
+            // Return a full piece of the answer now, unless it has the command tag, which must go with the last piece.
             if bytes >= PIECE_BYTES && piece.tag.is_empty() {
                 self.unread.push_front(unread);
                 return Ok(Answer { has_more: true, ..piece });
@@ -278,7 +281,8 @@ impl Run {
         })
     }
 
-    /// Adds a message from PostgreSQL to the piece, and returns the bytes by which the piece has grown.
+    /// Adds a message from PostgreSQL to the current piece of the answer, and returns the bytes by which that piece has
+    /// grown.
     fn on_frame(&mut self, Frame { kind, mut body }: Frame, unread: &mut Unread, piece: &mut Answer) -> Result<usize> {
         let bytes = body.len() + 8;
         match kind {
@@ -293,8 +297,9 @@ impl Run {
                     piece.draws.push(value);
                     return Ok(size_of_val(&value));
                 }
-                // Apply the limit to each step alone. Only the proxy counts across steps, since a check lacks the steps
-                // that failed by circumstance.
+                // Apply the limit on advisory locks to each statement alone. Only the proxy counts across statements,
+                // since a replica that checks the transaction does not run those that failed by timing or for lack of
+                // resources.
                 Noticed::Lock(lock) if self.dialect == Dialect::Current && !unread.locks.contains(&lock) => {
                     if unread.locks.len() == TRANSACTION_LOCKS_MAX {
                         unread.error.get_or_insert_with(Report::too_many_locks);
@@ -339,9 +344,11 @@ impl Run {
         Ok(0)
     }
 
-    /// Checks the deferred constraints, and returns the endorsement and the encoded effects.
+    /// Checks the deferred constraints, and returns this replica's endorsement (the digest of the transaction's
+    /// changes, or an error) and the encoded changes.
     pub async fn endorse(&mut self) -> Result<(Endorsement, Bytes)> {
-        // All replicas run the deferred triggers at the same time, so there are no master's draws for them to follow.
+        // All replicas run the deferred triggers at the same time, so no replica has taken values from SQL sequences
+        // first that the others could reuse.
         let deferred = "SET LOCAL steeldb.hints = 'none'; SELECT steeldb.run_deferred();";
         let locked =
             if self.has_locked || self.has_changed_schema { "SELECT steeldb.report_locked_and_renamed();" } else { "" };
@@ -365,7 +372,7 @@ impl Run {
             let effects = Effects::of(changes);
             if effects.is_empty() { Default::default() } else { (effects.digest(), effects.encode_to_vec().into()) }
         };
-        // Hash large effects on another thread, because this thread also carries the replica's votes.
+        // Hash large changes on another thread, because this thread also carries the replica's votes.
         let ((effects, bytes), encoded) =
             if self.capture.charge.bytes() < PIECE_BYTES { seal() } else { tokio::task::spawn_blocking(seal).await? };
         Ok((Endorsement { error: None, effects, computed, session, bytes, unchanged }, encoded))
@@ -433,7 +440,7 @@ fn local_statement<'a>(
     local
 }
 
-/// The replica's own queries before and after a step.
+/// The replica's own SQL to run before and after a client's statement.
 fn queries_around(step: &Step, kind: &Kind, catalog: &Catalog) -> (String, String) {
     let (mut before, mut after, number) = (String::new(), String::new(), step.number);
     if !step.draws.is_empty() {
@@ -472,8 +479,8 @@ fn queries_around(step: &Step, kind: &Kind, catalog: &Catalog) -> (String, Strin
         }
         Kind::Lock => after.push_str("SELECT steeldb.note_locked()"),
         Kind::Set { name, is_local } => _ = write!(after, "SELECT steeldb.keep({}, {is_local})", literal(name)),
-        // Reset the seed and the sequence caches. Perhaps only the master has run the step that failed, and so drawn
-        // random numbers or values of an identity column.
+        // After ROLLBACK TO, reset the random seed and the sequence caches. Perhaps only the first replica has run the
+        // statement that failed, and so has used up random numbers or values of an identity column.
         Kind::RollbackTo => {
             _ = write!(after, "SET LOCAL seed = {}e-12; DISCARD SEQUENCES;", number + 1);
             after.push_str("SET LOCAL steeldb.has_rolled_back = on");

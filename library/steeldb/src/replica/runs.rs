@@ -1,4 +1,5 @@
-//! This replica's runs of the open transactions, and the rules by which a run gives way to other work.
+//! This replica's runs of the open transactions (their uncommitted executions in PostgreSQL), and the rules by which a
+//! run gives way to other work.
 //!
 //! A run can be ended at any time, since the proxy has everything that is needed to begin it again.
 
@@ -19,7 +20,8 @@ use crate::limits::SCRIPT_BYTES_MAX;
 use crate::postgres::{Connection, DATABASE, Ended, FORMER_DATABASE, Role};
 use crate::protocol::{Report, Session, Status};
 
-/// How long failed work waits for ended runs to free their resources. It is retried every `ROOM_PAUSE`.
+/// How long the replica's own work, after failing for lack of locks, memory or disk, waits for rolled-back transactions
+/// to free them. It is retried every `ROOM_PAUSE`.
 const ROOM_WAIT_MAX: Duration = Duration::from_secs(30);
 const ROOM_PAUSE: Duration = Duration::from_millis(20);
 const CHECKS_SPARED_FOR: Duration = Duration::from_secs(2);
@@ -31,13 +33,13 @@ pub struct Runs {
     state: Mutex<State>,
 }
 
-/// How far this replica has executed, by the counters of the register.
+/// How far this replica has executed the ordered operations: the counts of opened, committed and checked transactions.
 #[derive(Default)]
 pub struct Seen {
     pub begun: u64,
     pub commits: u64,
     pub checks: u64,
-    /// Whether the group has left the database of release 23865a62.
+    /// Whether the group has left the database of release 0.2.0.
     pub is_current: bool,
     pub applying: Option<Applying>,
 }
@@ -45,13 +47,14 @@ pub struct Seen {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Applying {
     Rows,
-    /// The rows of a transaction that had advisory locks.
+    /// The replica is applying the row changes of a transaction that had advisory locks.
     RowsOfHolder,
-    /// A change of the schema. No run may exist meanwhile.
+    /// The replica is applying a change of the schema. No unordered transaction may run meanwhile.
     Schema,
 }
 
-/// The priority of work on the database. Work ends a run of a lower rank that holds a lock that it needs.
+/// The priority of work on the database. If a transaction of lower priority holds a lock that the work needs, that
+/// transaction is rolled back.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Rank {
     Speculation,
@@ -64,7 +67,8 @@ struct State {
     slots: BTreeMap<u64, Slot>,
     /// Connections outside any transaction.
     idle: Vec<Connection>,
-    /// The catalog that all open transactions share. One is enough, since a change of the schema ends them all.
+    /// What the replica knows of the schema, shared by all open transactions. One copy is enough, since a change of the
+    /// schema ends them all.
     catalog: Option<Arc<Catalog>>,
 }
 
@@ -74,25 +78,29 @@ struct Slot {
     snapshot: Option<String>,
     rank: Rank,
     process: Option<u32>,
-    /// The run between requests. A request takes it out while it has the turn.
+    /// The transaction's uncommitted execution in PostgreSQL, kept between the proxy's requests. A request takes it out
+    /// while it uses it.
     run: Option<Box<Run>>,
     turn: Option<Arc<Turn>>,
-    /// A script that is being uploaded in parts. `effects` holds the effects that the replica has endorsed.
+    /// The parts so far of a long list of statements that the proxy is uploading. `effects` holds the encoded changes
+    /// that the replica has endorsed.
     inbox: Option<(Vec<u8>, Charge)>,
     effects: Bytes,
     was_asked: bool,
 }
 
-/// One request's use of a run.
+/// One request's exclusive use of a transaction's PostgreSQL connection. Work of higher priority, or a later request,
+/// can revoke it.
 #[derive(Default)]
 pub struct Turn {
     pub is_evicted: watch::Sender<bool>,
-    /// Whether a commit was applied during the turn. The run may have waited for that transaction's locks.
+    /// Whether a commit was applied while the request ran. The request's statements may have waited for that
+    /// transaction's locks.
     pub overlaps_commit: AtomicBool,
 }
 
 impl Slot {
-    /// Takes the run out of the slot for a rollback. If a request is using the run, tells that request to end it
+    /// Takes the transaction's execution out, to be rolled back. If a request is using it, tells that request to end it
     /// instead.
     fn evict(&mut self) -> Option<Box<Run>> {
         self.turn.take().iter().for_each(|turn| _ = turn.is_evicted.send_replace(true));
@@ -131,26 +139,28 @@ impl Runs {
         self.state().slots.insert(transaction, slot);
     }
 
-    /// Ends the run of a transaction that has been closed, and forgets the transaction.
+    /// Rolls back a transaction that an ordered operation has closed, and forgets it.
     pub async fn close(&self, transaction: u64) {
         let run = self.state().slots.remove(&transaction).and_then(|mut slot| slot.evict());
         self.roll_back(run).await;
     }
 
-    /// Forgets everything, because the database is replaced.
+    /// Forgets all transactions and idle connections, because the database is replaced.
     pub fn clear(&self, is_current: bool) {
         self.seen.send_replace(Seen { is_current, ..Seen::default() });
         std::mem::take(&mut *self.state()).slots.values_mut().for_each(|slot| drop(slot.evict()));
     }
 
-    /// Publishes the register's counters after an operation has been executed.
+    /// Publishes the counts of opened, committed and checked transactions after an ordered operation, which wakes the
+    /// requests that wait for them.
     pub fn announce(&self, register: &Register) {
         let Register { begun, commits, checks, .. } = *register;
         self.seen
             .send_modify(|seen| *seen = Seen { begun, commits, checks, is_current: seen.is_current, applying: None });
     }
 
-    /// Announces that effects are about to be applied. Before a change of the schema, also ends all runs.
+    /// Announces that a commit is about to be applied. Before a change of the schema, also rolls back all unordered
+    /// transactions.
     pub async fn preempt(&self, applying: Applying) {
         self.seen.send_modify(|seen| seen.applying = Some(applying));
         let mut evicted = Vec::new();
@@ -168,15 +178,17 @@ impl Runs {
         }
     }
 
-    /// Ends runs if the replica's own work has failed for lack of locks, memory or disk, which the runs may have taken.
-    /// On `Ok` the caller must try the work again. Any other error is returned, and so is a lack that lasts.
+    /// Rolls back unordered transactions if the replica's own work has failed for lack of locks, memory or disk, which
+    /// they may have taken. On `Ok` the caller must try the work again. Any other error is returned, and so is a lack
+    /// that lasts.
     pub async fn make_room(&self, error: anyhow::Error, since: &mut Option<Instant>) -> anyhow::Result<()> {
         let report = error.downcast_ref::<Report>().or(error.downcast_ref::<Ended>().map(|ended| &ended.0));
         let waited = since.get_or_insert_with(Instant::now).elapsed();
         if !report.is_some_and(Report::is_lack_of_room) || waited > ROOM_WAIT_MAX {
             return Err(error);
         }
-        // End speculative runs first and checks last, because an endorsement relies on its locks.
+        // Roll back the transactions that only answer statements first. Those that are being checked for a commit go
+        // last, because an endorsement relies on its locks.
         let must_go = |slot: &&mut Slot| slot.rank == Rank::Speculation || waited > CHECKS_SPARED_FOR;
         let evicted: Vec<_> = self.state().slots.values_mut().filter(must_go).filter_map(Slot::evict).collect();
         for run in evicted {
@@ -186,13 +198,14 @@ impl Runs {
         Ok(())
     }
 
-    /// Whether work of this rank could meet a run that must give way to it.
+    /// Whether any transaction of lower priority than `rank` has a PostgreSQL session, and so could block work of this
+    /// rank.
     pub fn has_runs_below(&self, rank: Rank) -> bool {
         self.state().slots.values().any(|slot| slot.process.is_some() && slot.rank < rank)
     }
 
-    /// Ends the run in the PostgreSQL process `process`, if its rank is below `by`. Returns `true` if the run is in a
-    /// statement, which must end first.
+    /// Rolls back the transaction in the PostgreSQL process `process`, if its priority is below `by`. Returns `true` if
+    /// the transaction is in a statement, which must end first.
     pub async fn evict(&self, process: u32, by: Rank) -> bool {
         let is_meant = |slot: &&mut Slot| slot.process == Some(process) && slot.rank < by;
         let Some(run) = self.state().slots.values_mut().find(is_meant).map(Slot::evict) else { return false };
@@ -201,12 +214,12 @@ impl Runs {
         is_busy
     }
 
-    /// Forgets a process that was terminated.
+    /// Drops the idle connection to a PostgreSQL process that was terminated.
     pub fn forget(&self, process: u32) {
         self.state().idle.retain(|connection| connection.process != process);
     }
 
-    /// Ends the runs of a client that has gone, and with them their locks.
+    /// Rolls back the transactions of a proxy that has disconnected, which frees their locks.
     pub fn abandon(&self, owner: &Owner) {
         for slot in self.state().slots.values_mut().filter(|slot| slot.open.owner == *owner) {
             (_, slot.inbox) = (slot.evict(), None);
@@ -219,7 +232,7 @@ impl Runs {
         Ok(())
     }
 
-    /// The process that runs a statement of this transaction at this moment.
+    /// The PostgreSQL process that runs a statement of this transaction at this moment.
     pub fn busy_process(&self, transaction: u64, owner: &Owner) -> Option<u32> {
         self.state().slot(transaction, owner).ok().filter(|slot| slot.turn.is_some())?.process
     }
@@ -228,17 +241,17 @@ impl Runs {
         self.state().slots.contains_key(&transaction)
     }
 
-    /// Whether this is the first question about the transaction. A proxy of release 23865a62 does not say so itself.
+    /// Whether this is the first question about the transaction. A proxy of release 0.2.0 does not say so itself.
     pub fn begins(&self, transaction: u64, owner: &Owner) -> Result<bool, Status> {
         Ok(!std::mem::replace(&mut self.state().slot(transaction, owner)?.was_asked, true))
     }
 
-    /// Whether the transaction has a run that is waiting for the next request.
+    /// Whether the transaction is still open in this replica's PostgreSQL, and waits for the proxy's next request.
     pub fn is_kept(&self, transaction: u64) -> bool {
         self.state().slots.get(&transaction).is_some_and(|slot| slot.run.is_some())
     }
 
-    /// Adds a part of a script.
+    /// Adds a part of a list of statements that is too long for one request.
     pub fn upload(&self, transaction: u64, owner: &Owner, offset: u64, part: &[u8]) -> Result<(), Status> {
         let mut state = self.state();
         let inbox = &mut state.slot(transaction, owner)?.inbox;
@@ -263,7 +276,8 @@ impl Runs {
         Ok(self.state().slot(transaction, owner)?.effects.clone())
     }
 
-    /// Gives a request the transaction's turn, and its run if there is one. An earlier request loses both.
+    /// Gives a request the exclusive use of a transaction, and the transaction's execution in PostgreSQL if there is
+    /// one. An earlier request that still uses them loses both.
     pub fn take(&self, transaction: u64, owner: &Owner, rank: Rank) -> Result<(Arc<Turn>, Option<Box<Run>>), Status> {
         let mut state = self.state();
         let slot = state.slot(transaction, owner)?;
@@ -278,7 +292,7 @@ impl Runs {
         Ok((turn, run))
     }
 
-    /// Begins a run for a request that has the turn.
+    /// Begins the transaction in PostgreSQL, on its snapshot, for the request that has its exclusive use.
     pub async fn begin(
         &self,
         transaction: u64,
@@ -305,7 +319,8 @@ impl Runs {
         Ok(Box::new(Run::begin(connection, beginning)))
     }
 
-    /// Ends a turn, and keeps the run with its effects. Returns `false` if the run had to give way meanwhile.
+    /// Ends a request's exclusive use of a transaction, and keeps the transaction's execution and changes for the next
+    /// request. Returns `false` if the transaction had to give way to other work meanwhile.
     pub async fn give_back(&self, transaction: u64, turn: &Arc<Turn>, run: Option<Box<Run>>, effects: Bytes) -> bool {
         {
             let mut state = self.state();
@@ -324,7 +339,7 @@ impl Runs {
 
     pub async fn roll_back(&self, run: Option<Box<Run>>) {
         let Some(run) = run else { return };
-        // Reuse the connection only if it is to the database in use. That of release 23865a62 is dropped at the
+        // Reuse the connection only if it is to the database in use. That of release 0.2.0 is dropped at the
         // conversion.
         let is_former = run.is_former();
         if let Some(connection) = run.roll_back().await.filter(|_| self.seen.borrow().is_current != is_former) {

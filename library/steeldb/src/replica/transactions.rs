@@ -1,4 +1,4 @@
-//! Opens and closes transactions in the order, and holds the snapshots on which they run.
+//! Opens and closes transactions as the ordered operations demand, and holds the snapshots on which they run.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,12 +20,13 @@ pub struct Transactions {
     snapshots: BTreeMap<u64, (String, Connection)>,
     /// Idle connections that have held a snapshot. The answer to their ROLLBACK is still to be read.
     holders: Vec<Connection>,
-    /// A connection whose snapshot is released. Its ROLLBACK is sent by `settle`, or together with an earlier `hold`.
+    /// A connection whose snapshot is released. Its ROLLBACK is sent at the end of the ordered operation, or before
+    /// that together with the query that exports the next snapshot.
     released: Option<Connection>,
 }
 
 impl Transactions {
-    /// Starts without any transactions, and ends all existing runs.
+    /// Starts without any transactions, and rolls back all that the replica was running.
     pub fn new(master: &Master, database: &'static str) -> Self {
         let runs = Arc::clone(master.runs());
         runs.clear(database == crate::postgres::DATABASE);
@@ -70,7 +71,7 @@ impl Transactions {
             .await
     }
 
-    /// The name of a snapshot that is held.
+    /// PostgreSQL's name for the exported snapshot after this many commits, if the replica holds it.
     pub fn snapshot(&self, snapshot: u64) -> Option<&str> {
         self.snapshots.get(&snapshot).map(|(name, _)| &name[..])
     }
@@ -107,7 +108,8 @@ impl Transactions {
         Ok(())
     }
 
-    /// Finishes an operation: publishes the register's counters, and ends a released snapshot.
+    /// Finishes an ordered operation: publishes the counts of opened and committed transactions, and ends a snapshot
+    /// that no transaction needs any more.
     pub async fn settle(&mut self, register: &Register) -> Result<()> {
         self.runs.announce(register);
         self.end_released_snapshot().await

@@ -1,5 +1,5 @@
-//! Diagnoses tables that do not fit their group's history. The library passes on only the text of an error, so the
-//! diagnosis is recorded separately.
+//! Diagnoses tables whose commits do not match those that their group has ordered. `replicated-service` passes on only
+//! the text of an error, so the diagnosis is recorded separately.
 
 use std::fmt;
 use std::sync::Arc;
@@ -21,7 +21,8 @@ pub enum Unfit {
     OtherCommits,
     /// An earlier start found commits that the group lacks, and this start has not compared the tables.
     Noted,
-    /// The order has passed the position of the tables' last entry without producing that entry.
+    /// The replica has executed the ordered operations beyond the position of its commit log's last entry, and none of
+    /// them produced that entry.
     Unordered,
     /// A commit of the other members does not apply to these tables, for the given reason.
     OtherRows(String),
@@ -69,13 +70,15 @@ impl Diagnosis {
         self.needs_copy.fetch_or(is_unfit || is_damaged, Ordering::SeqCst);
     }
 
-    /// Records the position of the tables' last entry, and that of the last entry that the order has produced.
+    /// Records the position of the last entry in the tables' commit log, and that of the last entry that the ordered
+    /// operations executed so far have produced.
     pub fn note_positions(&self, version: u64, stored: u64) {
         self.is_ahead.store(version > stored, Ordering::Relaxed);
     }
 
-    /// The health problem while the tables are ahead of the order, and so give no snapshots. That normally passes after
-    /// a start or a state transfer, but an idle group executes nothing that would show whether it does.
+    /// The health problem while the tables are ahead of the ordered operations executed so far, and so cannot give new
+    /// transactions a snapshot. That normally passes after a start or a state transfer, but an idle group executes
+    /// nothing that would show whether it does.
     pub fn trouble(&self) -> Option<&'static str> {
         self.is_ahead.load(Ordering::Relaxed).then_some(UNORDERED)
     }

@@ -1,5 +1,5 @@
-//! Finds NOWAIT and SKIP LOCKED. Those clauses would see the locks of unordered transactions, which only the master
-//! has.
+//! Finds NOWAIT and SKIP LOCKED. Those clauses would see the locks of unordered transactions, which exist only at the
+//! replica that runs them.
 
 use super::{Class, Token, Tokens, first_words, object};
 

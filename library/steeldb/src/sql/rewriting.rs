@@ -15,17 +15,17 @@ pub struct Names {
     pub tables: HashMap<String, SortColumns>,
     pub sequences: HashSet<String>,
     pub aggregates: HashSet<String>,
-    /// Caches how ties are broken in each shape of statement. It is kept here because the result depends on the other
-    /// fields.
+    /// Caches the sort keys that are added to give rows a total order, for statements that differ only in their
+    /// constants. The cache is kept here because the keys depend on the other fields.
     #[serde(skip)]
     pub(super) ties: Shapes,
 }
 
-/// The quoted columns that break the ties between the rows of a table.
+/// The quoted columns to add to an ORDER BY, so that all replicas return a table's rows in the same order.
 #[derive(serde::Deserialize)]
 pub struct SortColumns {
     pub columns: Vec<String>,
-    /// Whether the columns break all ties, because they form a key.
+    /// Whether the columns form a unique key, so that sorting by them gives a total order.
     pub is_key: bool,
 }
 
@@ -114,7 +114,7 @@ pub fn in_schema_change(sql: &str) -> Cow<'_, str> {
     edited(sql, clocks_as_casts(sql, 0, has_body && !Tokens::new(sql).next().is_some_and(|first| first.is("comment"))))
 }
 
-/// Rewrites two changes that release 23865a62 accepted and current tables cannot have: SET UNLOGGED, and enabling or
+/// Rewrites two changes that release 0.2.0 accepted and current tables cannot have: SET UNLOGGED, and enabling or
 /// disabling all triggers, which would include steeldb's own.
 pub fn in_former_schema_change(sql: &str) -> Cow<'_, str> {
     let tokens: Vec<Token> = Tokens::new(sql).collect();

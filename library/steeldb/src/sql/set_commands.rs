@@ -11,8 +11,8 @@ use super::{Class, Token, Tokens, setting};
 pub struct SetCommands {
     /// The settings that some command changes for the session.
     lasting: BTreeSet<String>,
-    /// The settings that some command changes with LOCAL, or resets. A reset counts because a replica does not know the
-    /// connection's initial value.
+    /// The settings that some command changes with LOCAL, or resets. Their values end with the transaction. A reset
+    /// counts because a replica does not know the connection's initial value.
     doubtful: BTreeSet<String>,
     /// Whether some command is assembled at run time, and so may change any setting.
     has_computed: bool,

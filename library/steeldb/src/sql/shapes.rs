@@ -13,7 +13,8 @@ use super::{Token, Tokens};
 
 const BYTES_MAX: u64 = 16 << 20;
 
-/// What stands for each number and each string in a shape.
+/// The placeholders for each number and each string in a statement's shape, the form without constants under which it
+/// is cached.
 const BLANKS: [&str; 2] = ["0", "''"];
 
 /// Texts to insert, by their byte offsets in rising order. `None` if the statement cannot be parsed.

@@ -81,7 +81,8 @@ impl Ties<'_> {
         };
         let user = whole.ancestors().find(|node| !is_wrapper(node))?;
         let first = user.first_token()?.kind();
-        // An operand of UNION has no clauses of its own, and a select between parentheses shares them.
+        // Add no sort keys to an operand of UNION, which has no ORDER BY or LIMIT of its own, to a select between
+        // parentheses, which shares them, or inside EXISTS.
         if whole.kind() != Syntax::select_no_parens || user.kind() == Syntax::select_clause || first == Syntax::EXISTS {
             return None;
         }
@@ -146,7 +147,8 @@ impl Ties<'_> {
             None if AGGREGATES.contains(&&name[..]) && !is_distinct && is_own_aggregate(call, select) => call,
             Some(over) if !self.aggregates(select, None) => {
                 let window = child(over, Syntax::window_specification)?;
-                // Other frames, and functions like `rank`, depend on which rows are peers.
+                // Add sort keys only to a window whose result depends on the positions of rows alone. Other frames, and
+                // functions like `rank`, depend on which rows are peers, and further keys would change that.
                 let is_positional = match child(window, Syntax::opt_frame_clause) {
                     None => WINDOWS.contains(&&name[..]),
                     Some(frame) => {
@@ -279,7 +281,7 @@ fn is_hidden(expression: &str, targets: &Node) -> bool {
 }
 
 /// Whether HAVING, DISTINCT ON or ORDER BY has a call that depends on the order of rows. Such a call must give the same
-/// value as its twin among the targets.
+/// value as the same call in the select list, so sort keys are added to neither.
 fn has_ordered_call_outside_targets(select: &Node) -> bool {
     let whole = select.ancestors().skip(1).find(|node| node.kind() != Syntax::select_clause);
     let sort = whole.and_then(|whole| part(whole, &[Syntax::sort_clause, Syntax::opt_sort_clause]));

@@ -67,8 +67,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
         }
     }
 
-    /// Runs the query that computes a lock's key. If the connection's transaction has not begun, the query runs in a
-    /// separate one. The connection's snapshot is then taken after the lock, and shows what the last holder has done.
+    /// Runs the query that computes an advisory lock's key. If the connection's transaction has not begun, the query
+    /// runs in a separate one. The connection's snapshot is then taken after the lock, and shows what the last holder
+    /// has done.
     async fn ask_for_key(&mut self, query: Step) -> Result<Answer, Report> {
         if self.block.has_begun() {
             return self.send(query).await;
@@ -142,8 +143,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
                     return Err(Report::new("08006", "the application has left"));
                 }
             }
-            // A try-lock gets here only while the holder is expiring. It waits for that to be settled, so no timeout
-            // applies.
+            // `pg_try_advisory_lock` gets here only if the lease of the lock's holder has run out. It waits until that
+            // lock is renewed or released, so no timeout applies.
             if waits {
                 self.check_wait(request, began.elapsed())?;
             }

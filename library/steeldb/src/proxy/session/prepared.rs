@@ -51,14 +51,15 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
         let answer = self.run(Step { mode: Mode::DescribeStatement.into(), ..step.clone() }).await?;
         wire::put(&mut self.output, b't', &[answer.parameters.as_deref().unwrap_or(&[0; 2])]);
         put_columns(&mut self.output, answer.columns.clone());
-        // ParameterDescription and Parse both hold a count and the types. A statement without parameters keeps its own
-        // `types`, so that it can still go as a simple query.
+        // Keep the described parameter types for later runs: ParameterDescription and Parse both hold a count and the
+        // types. A statement without parameters keeps its own `types`, so that it can still go as a simple query.
         step.types = answer.parameters.filter(|types| types.len() > 2).map_or(step.types, Into::into);
         Arc::make_mut(&mut self.prepared).insert(name.to_owned(), Prepared { step, told: answer.columns });
         Ok(())
     }
 
-    /// Handles a Describe of a portal. Drivers usually execute the portal next, and then one step serves both messages.
+    /// Handles a Describe of a portal. Drivers usually execute the portal next, and then one run at the replicas serves
+    /// both messages.
     pub(super) async fn describe_portal(&mut self, name: &str, next: Option<&Frame>) -> Result<(), Report> {
         self.check_output()?;
         let is_executed =
@@ -76,7 +77,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
             Some(portal) if is_copy(&portal.step) => None,
             Some(portal) if is_executed || portal.rest.is_some() => self.answer_of(name).await?.columns.clone(),
             Some(portal) => self.run_bound(described(portal.step.clone())).await?.columns,
-            // A cursor is a portal too.
+            // No portal has this name, so try a cursor: PostgreSQL treats a cursor as a portal too.
             None => {
                 let fetch = Step::run(&format!("FETCH \"{}\"", name.replace('"', "\"\"")));
                 Some(self.run(described(fetch)).await?.columns.ok_or_else(|| no_portal(name))?)

@@ -158,7 +158,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
             }
             Local::SetTransaction(modes) => (self.set_modes(modes), "SET"),
             Local::SetSession(modes) => (modes.as_defaults(), "SET"),
-            // Reset in the proxy alone only if nothing that can fail follows, because no rollback would undo the reset.
+            // Do RESET ALL in the proxy, without the replicas, only if nothing that can fail follows, because no
+            // rollback would undo the reset.
             Local::Reset(tag, None) if !self.is_in_block() && self.ends_batch => {
                 self.block.session.settings.clone_from(&self.startup);
                 (None, tag)
@@ -194,7 +195,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
     /// Sets the transaction's modes. If it has already begun, returns the statement that sets them at the replicas.
     fn set_modes(&mut self, modes: Modes) -> Option<String> {
         let has_begun = self.block.has_begun();
-        // Only warn, since PostgreSQL accepts this mode after a SET or a LOCK.
+        // A change of DEFERRABLE after other statements only gets a warning, since PostgreSQL accepts it after a SET or
+        // a LOCK.
         if has_begun && modes.is_deferrable.is_some_and(|it| it != self.block.session.is_deferrable) {
             self.block.notices.push(Report::new("25001", "[NOT] DEFERRABLE is ignored after other statements"));
         }
@@ -245,7 +247,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
         if was_there { Ok("DEALLOCATE") } else { Err(no_statement(&name)) }
     }
 
-    /// Has the master run a statement, and returns the whole answer.
+    /// Has the master (the replica that runs this transaction) run a statement, and returns the whole answer.
     pub(super) async fn send(&mut self, statement: messages::Step) -> Result<Answer, Report> {
         let first = self.block.run(self.step(statement)?).await?;
         self.gather(first).await
@@ -285,7 +287,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
             &prepare
         };
         let (rows, reads_catalogs) = (sql::rows(meaning).into(), sql::reads_catalogs(meaning));
-        // The view would mislead, because a replica keeps a prepared statement only while it runs it.
+        // Refuse `pg_prepared_statements`. That view would mislead, because a replica keeps a prepared statement only
+        // while it runs it.
         if reads_catalogs && Tokens::new(meaning).any(|token| token.name() == "pg_prepared_statements") {
             let refusal = Report::unsupported("pg_prepared_statements is not supported");
             return Err(refusal.with_hint("Let the application remember what it has prepared."));
@@ -302,7 +305,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
 
     async fn copy(&mut self, statement: messages::Step) -> Result<Answer, Report> {
         let broken = |error: std::io::Error| Report::new("08006", error.to_string());
-        // Always break ties in a COPY: its rows may be sent before the check, and then it cannot be repeated.
+        // Always give the rows of a COPY a total order. They may be sent to the application before other replicas
+        // confirm them, and then the COPY cannot be repeated if the replicas' orders differ.
         self.leaves_ties = false;
         let mut step = self.step(statement)?;
         let sql = &step.statement.sql;
@@ -328,8 +332,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
             }
             piece = self.block.more().await?;
         }
-        // Confirm the rows now, because pg_dump never ends its transaction and would not learn that the master has
-        // lied.
+        // Have other replicas confirm the rows now, because pg_dump never ends its transaction and would not learn that
+        // a replica has sent false rows.
         self.block.confirm().await?;
         wire::put(&mut self.output, b'c', &[]);
         Ok(piece)

@@ -1,4 +1,5 @@
-//! The end of a transaction: other replicas confirm its answers and compute its effects, and the effects are ordered.
+//! The end of a transaction: other replicas confirm its answers and compute its changes (effects), and those changes
+//! are ordered.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,17 +21,17 @@ use crate::proxy::ballot::{Ballot, Finding};
 use crate::proxy::order::LINGER;
 use crate::sql::{self, Scope};
 
-/// A check first goes to as few replicas as it needs. It goes to all when those take this much longer than twice the
-/// master's time.
+/// The request to confirm a transaction first goes to as few replicas as needed. It goes to all when those take this
+/// much longer than twice the time that the statements first took.
 const LATE_AFTER: Duration = Duration::from_millis(250);
 
-/// The endorsement on which enough replicas agree, and those members, each with the first part of the effects if it has
-/// sent one.
+/// The endorsement on which enough replicas agree, and those members, each with the first part of the transaction's
+/// changes if it has sent one.
 type Agreed = (Option<Endorsement>, Vec<(u32, Bytes)>);
 
 impl Transaction {
-    /// Commits, and returns the session state that outlasts the transaction. Effects are committed only if the advisory
-    /// locks of `holder` have not expired.
+    /// Commits, and returns the session state that outlasts the transaction. The changes are committed only if the
+    /// advisory locks that the connection holds under the number `holder` have not expired.
     pub async fn commit(mut self, holder: Option<u64>) -> Result<Session, Report> {
         self.check_age()?;
         if let Some((_, session)) = self.checked_early.take().filter(|(steps, _)| *steps == self.steps) {
@@ -53,7 +54,8 @@ impl Transaction {
         let mut effects = Bytes::from(effects.encode_to_vec());
         let (transaction, order) = (self.begun.transaction, self.group.order.clone());
         let outcome = loop {
-            // Once the last part is sent it may be ordered, and a cancellation comes too late.
+            // Check for a cancellation before each part of the changes. Once the last part is sent it may be ordered,
+            // and a cancellation comes too late.
             cancellation.check()?;
             let part = Part { transaction, bytes: effects.split_to(effects.len().min(PART_BYTES)), holder };
             if effects.is_empty() {
@@ -90,9 +92,9 @@ impl Transaction {
         Ok(session)
     }
 
-    /// Runs the commit's check early if the transaction has only read, so that the commit cannot fail unless more
-    /// statements come. The check frees the transaction's locks, and a further statement must run all steps again, so
-    /// it is done only once.
+    /// Has other replicas confirm the answers now if the transaction has only read, so that the commit cannot fail
+    /// unless more statements come. This frees the transaction's locks, and a further statement makes the replicas run
+    /// all earlier ones again, so it is done only once.
     pub async fn check_early(&mut self) -> Result<(), Report> {
         if self.has_written || self.checked_early.is_some() {
             return Ok(());
@@ -109,7 +111,7 @@ impl Transaction {
         confirmed
     }
 
-    /// Rolls back unchecked.
+    /// Rolls back without having other replicas confirm the answers.
     pub async fn abandon(mut self) {
         let release = self.request(RequestKind::Release, Bytes::new());
         if self.group.ask(self.master, release, Duration::from_secs(1)).await.status() == Status::Done {
@@ -197,15 +199,16 @@ impl Transaction {
                 let sources = votes.iter().map(|(replica, reply)| (id(*replica), reply.effects.clone())).collect();
                 return Ok((ballot.endorsement(&votes), sources));
             }
-            // Enough replicas have replied that the rest may be faulty and never answer. A refusal comes at once, so
-            // still give the rest the time to run the statements.
+            // Enough replicas have replied that the rest may be faulty and never answer. Shorten the deadline, but
+            // still give the rest the time to run the statements, because a replica that cannot run them replies at
+            // once.
             if view.is_all_correct(ballot.heard()) {
                 deadline = deadline.min(Instant::now() + began.elapsed().max(self.group.order.timeout + self.busy));
             }
         }
         Err(ballot.finding(|step, commits| {
-            // A change of the schema may rightly differ: a new index also covers deleted rows, which each replica
-            // vacuums at its own time.
+            // The answer to a change of the schema may rightly differ between correct replicas: a new index also covers
+            // deleted rows, which each replica vacuums at its own time.
             let changes_schema = |step: &Step| Scope::of(&step.statement.sql) == Some(Scope::Schema);
             self.script.get(step).is_some_and(changes_schema)
                 || (commits > self.begun.commits && self.first_unstable.is_some_and(|first| first <= step))
@@ -226,12 +229,13 @@ impl Transaction {
             }
         }
         let reply = ask(kind, script).await;
-        // Treat a reply without an endorsement as unfit, so that two such replies do not count as agreement.
+        // Treat a reply that lacks the requested endorsement as malformed, so that two such replies do not count as
+        // agreement.
         let is_bare = kind != RequestKind::Confirm && reply.status() == Status::Done && reply.endorsement.is_none();
         if is_bare { Status::Unfit.into() } else { reply }
     }
 
-    /// Downloads the effects with this digest and length, from the first of `sources` that has them.
+    /// Downloads the transaction's changes with this digest and length, from the first of `sources` that has them.
     async fn download(&mut self, digest: (Bytes, u64), mut sources: Vec<(u32, Bytes)>) -> Result<Effects, Report> {
         let bytes_max = 2 * digest.1 as usize;
         sources.sort_by_key(|(_, first)| first.is_empty());

@@ -1,4 +1,5 @@
-//! The ordered operations of release 23865a62, on a database that is built from a base of rows and a log of statements.
+//! The ordered operations of release 0.2.0, on a database that is rebuilt from a dump of all rows (the base) and a log
+//! of statements.
 
 use std::collections::BTreeMap;
 
@@ -29,12 +30,13 @@ const ROWS_BYTES: usize = 1 << 20;
 const TABLES: &str = "SELECT format('public.%I', relname) FROM pg_class \
                       WHERE relkind = 'r' AND relnamespace = 'public'::regnamespace ORDER BY relname";
 
-/// The first page of a checkpoint. The other pages hold the history.
+/// The first page of a checkpoint. The other pages hold the dump of all rows, and the log of later commits.
 #[derive(Clone, PartialEq, Message)]
 struct Header {
     #[prost(message, required, tag = "1")]
     register: Register,
-    /// The length of the history when a new base was last due.
+    /// The size of the dump of rows and the log of commits together, right after they were last due to be compacted
+    /// into a new dump.
     #[prost(uint64, tag = "2")]
     base_bytes: u64,
 }
@@ -47,11 +49,11 @@ pub fn initial_state() -> State {
 pub struct Engine {
     pub register: Register,
     transactions: Transactions,
-    /// The connection for ordered statements. `None` while a run has it.
+    /// The PostgreSQL connection for ordered statements. `None` while it is lent out to run a transaction.
     ordered: Option<Connection>,
     history: History,
     base_bytes: u64,
-    /// Every change of the schema so far. A new base begins with these.
+    /// Every change of the schema so far. A new dump of the tables begins with these.
     schema: Vec<Committed>,
 }
 
@@ -151,7 +153,8 @@ impl Engine {
         self.ordered.as_mut().context("the connection to PostgreSQL is lost")
     }
 
-    /// Runs a script on a held snapshot, or else on the current state, and leaves its transaction open.
+    /// Runs a transaction's statements on the given snapshot, or else on the current state, and leaves the transaction
+    /// open.
     async fn replay(&mut self, snapshot: Option<u64>, time_ms: u64, script: &Script<'_>) -> Result<Verdict> {
         let connection = self.ordered.take().context("the connection to PostgreSQL is lost")?;
         let snapshot =
@@ -177,8 +180,8 @@ impl Engine {
         }
     }
 
-    /// Replaces the history with a new base. All open transactions end, because a replica that starts from the new base
-    /// could not have their snapshots.
+    /// Replaces the dump of rows and the log of commits with a new dump. All open transactions end, because a replica
+    /// that starts from the new dump could not have their snapshots.
     async fn rebase(&mut self) -> Result<()> {
         self.transactions.close_all(&mut self.register).await?;
         let mut base = History::default();
@@ -210,7 +213,8 @@ impl Engine {
         let mut engine =
             Self { register, transactions, ordered, history: History::default(), base_bytes, schema: Vec::new() };
         engine.redo_all(&history).await?;
-        // The open transactions are not admitted, because this replica has lost its runs of them.
+        // Do not let proxies continue the open transactions at this replica, because it has lost the statements that it
+        // had run for them.
         engine.transactions.settle(&engine.register).await?;
         Ok(Self { history, ..engine })
     }
@@ -310,7 +314,7 @@ impl Engine {
 }
 
 /// Appends all rows to `base`, in an order that depends only on their values. Returns `false` if they exceed the size
-/// of a base.
+/// limit of that dump.
 async fn dump(connection: &mut Connection, base: &mut History) -> Result<bool> {
     for table in connection.run(TABLES).await? {
         let table = String::from_utf8(table.into())?;

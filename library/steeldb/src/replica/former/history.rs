@@ -1,4 +1,5 @@
-//! The tables as checkpoints hold them: a base, and the log of the transactions that have committed since.
+//! The tables as checkpoints hold them: a base (a dump of schema and rows), and the log of the transactions that have
+//! committed since.
 //!
 //! Base and log form one sequence of records that only grows, so a checkpoint shares all full pages with the previous
 //! checkpoint.
@@ -19,13 +20,13 @@ struct Envelope {
 
 #[derive(Clone, PartialEq, Oneof)]
 pub enum Record {
-    /// In the base: the statements of a past transaction that changed the schema.
+    /// In the dump of the tables: the statements of a past transaction that changed the schema.
     #[prost(message, tag = "1")]
     Schema(Committed),
-    /// In the base: some rows, in the order of their text.
+    /// In the dump of the tables: some rows, in the order of their text.
     #[prost(message, tag = "2")]
     Rows(Rows),
-    /// In the log: a committed transaction.
+    /// In the log after the dump: a committed transaction.
     #[prost(message, tag = "3")]
     Commit(Committed),
 }

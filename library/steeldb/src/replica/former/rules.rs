@@ -1,4 +1,4 @@
-//! Which statements release 23865a62 runs, and what it knows about them beforehand. That release's verdicts depend on
+//! Which statements release 0.2.0 runs, and what it knows about them beforehand. That release's verdicts depend on
 //! these rules, so they must not change.
 
 use std::borrow::Cow;
@@ -8,7 +8,7 @@ use crate::sql::{Class, Token, Tokens, first_words};
 
 /// A statement that replicas accept.
 pub struct Statement<'a> {
-    /// The text, with the clock replaced by the time of the BEGIN.
+    /// The statement's text, with the clock's functions and keywords rewritten to give the time of the BEGIN.
     pub sql: Cow<'a, str>,
     pub kind: Kind,
     pub order: RowOrder,
@@ -67,8 +67,8 @@ pub fn inspect(sql: &str) -> Result<Statement<'_>, Failure> {
             }
             _ if is_unstable(token.unquoted()) => is_stable = false,
             Class::QuotedName => {}
-            // These clauses would see the locks of unordered transactions, which only the master has, even at the
-            // COMMIT.
+            // Refuse NOWAIT and SKIP LOCKED. They would see the locks of unordered transactions, which only the replica
+            // that runs those has, even at the COMMIT.
             Class::Word if token.is("nowait") || (token.is("locked") && previous.is("skip")) => {
                 return Err(Failure::unsupported("NOWAIT and SKIP LOCKED differ between replicas; wait for the lock"));
             }
