@@ -5,12 +5,14 @@
 #![warn(missing_docs)]
 
 mod client;
+mod direct;
 mod error;
 mod files;
 mod key;
 mod link;
 mod local;
 mod node;
+mod node_config;
 
 pub use bytes::Bytes;
 pub use futures::future::BoxFuture;
@@ -25,8 +27,10 @@ pub use service_protocol::service::{At, BadState, Service, State, Storage};
 pub use service_protocol::testing;
 
 pub use self::client::{Client, ClientConfig};
+pub use self::direct::Direct;
 pub use self::error::Error;
 pub use self::files::{is_empty_folder, read_membership, write_membership};
 pub use self::key::{SecretKey, switch_signature_tables_off};
 pub use self::local::LocalGroup;
-pub use self::node::{Direct, Node, NodeConfig, NodeStatus};
+pub use self::node::{Node, NodeStatus};
+pub use self::node_config::NodeConfig;

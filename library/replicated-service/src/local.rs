@@ -12,7 +12,7 @@ use crate::client::ClientConfig;
 use crate::error::Error;
 use crate::files::{read_membership, write_membership};
 use crate::key::SecretKey;
-use crate::node::NodeConfig;
+use crate::node_config::NodeConfig;
 
 /// A folder with the keys, the membership and the data of members on the loopback interface.
 ///

@@ -7,7 +7,6 @@
 //! The supervisor starts a replica for each membership that names this node, and retires the one before.
 
 mod application;
-mod census;
 mod divergence;
 mod exchange;
 mod execution;
@@ -15,6 +14,7 @@ mod exports;
 mod filling;
 mod founding;
 mod group;
+mod health;
 mod inquiries;
 mod listening;
 mod offers;
@@ -29,13 +29,8 @@ mod supervisor;
 
 use std::fmt;
 use std::net::SocketAddr;
-use std::path::PathBuf;
 use std::sync::Arc;
 
-use bytes::Bytes;
-use futures::future::BoxFuture;
-use replica_host::journal::Durability;
-use service_protocol::identity::{Caller, PublicKey};
 use service_protocol::membership::Membership;
 use service_protocol::service::Service;
 use tokio::sync::watch;
@@ -43,98 +38,11 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use self::divergence::Halt;
 pub(crate) use self::divergence::split_of;
-use self::shared::{Probes, Shared};
+use self::shared::Shared;
 pub use self::status::NodeStatus;
 use self::supervisor::Running;
 use crate::error::Error;
-use crate::key::SecretKey;
-
-/// What a node needs to start.
-#[derive(Clone)]
-#[must_use]
-pub struct NodeConfig {
-    membership: Membership,
-    key: SecretKey,
-    data_dir: PathBuf,
-    listen: Option<SocketAddr>,
-    durability: Durability,
-    direct: Option<Arc<dyn Direct>>,
-    drops_unconfirmed: bool,
-    probes: Probes,
-}
-
-/// Answers the questions that a client [asks](crate::Client::ask) this member alone, without ordering.
-///
-/// The trait is for protocols in which one member works ahead and an ordered operation checks its answers later. A
-/// handler must not change the replicated state.
-pub trait Direct: Send + Sync + 'static {
-    /// Answers a client that the membership admits. Many answers may be in progress, so this must not block.
-    ///
-    /// TLS has authenticated `client`. Any client may claim any `caller`, so trust `caller` only together with
-    /// `client`.
-    fn answer(&self, client: PublicKey, caller: Caller, question: Bytes) -> BoxFuture<'static, Bytes>;
-
-    /// A connection of this client has ended, and with it the answers that were in progress. This must not block.
-    fn on_disconnected(&self, _client: PublicKey, _caller: Caller) {}
-}
-
-impl NodeConfig {
-    /// The settings for the node with this key, which keeps its data in `data_dir`.
-    ///
-    /// The membership may be an outdated one: the node remembers later memberships, and learns of those that it has
-    /// missed. A node whose key is not in the membership waits to be added, and needs [`Self::listen`].
-    pub fn new(membership: Membership, key: SecretKey, data_dir: impl Into<PathBuf>) -> Self {
-        let (data_dir, durability, probes) = (data_dir.into(), Durability::Full, Probes::default());
-        Self { membership, key, data_dir, listen: None, durability, direct: None, drops_unconfirmed: false, probes }
-    }
-
-    /// Listens here, instead of at the address that the membership gives for this node.
-    pub const fn listen(mut self, address: SocketAddr) -> Self {
-        self.listen = Some(address);
-        self
-    }
-
-    /// Lets clients ask this member directly.
-    pub fn direct(mut self, handler: impl Direct) -> Self {
-        self.direct = Some(Arc::new(handler));
-        self
-    }
-
-    /// Adds health checks for faults that only the service knows of. While either returns a text, the node tells the
-    /// other members that it does not keep up.
-    ///
-    /// [`NodeStatus::trouble`] reports `stall` in preference to a lag, which a stall would explain. It reports
-    /// `trouble` only if the node itself is well. Neither function may block.
-    pub fn service_troubles(
-        mut self,
-        stall: impl Fn() -> Option<&'static str> + Send + Sync + 'static,
-        trouble: impl Fn() -> Option<&'static str> + Send + Sync + 'static,
-    ) -> Self {
-        self.probes = Probes { stall: Some(Arc::new(stall)), trouble: Some(Arc::new(trouble)) };
-        self
-    }
-
-    /// Starts from the last checkpoint that a quorum has signed, and executes all operations since then again.
-    ///
-    /// Use this option to recover when no quorum has equal snapshots: repair the service, and start every member once
-    /// with the option set.
-    pub const fn drop_unconfirmed_checkpoints(mut self) -> Self {
-        self.drops_unconfirmed = true;
-        self
-    }
-
-    /// Turns off disk syncs, for measurements. After a loss of power the member counts as malicious.
-    pub const fn without_sync(mut self) -> Self {
-        self.durability = Durability::None;
-        self
-    }
-}
-
-impl fmt::Debug for NodeConfig {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("NodeConfig").field("key", &self.key).field("data_dir", &self.data_dir).finish_non_exhaustive()
-    }
-}
+use crate::node_config::NodeConfig;
 
 /// A running member. Dropping the value stops the node in the background.
 #[must_use = "dropping a node stops it"]

@@ -1,7 +1,7 @@
 //! Detects members whose states differ, at and between checkpoints. Also chooses which version of a service's on-disk
 //! storage a lagging member copies from the others.
 
-pub mod aim;
-pub mod camps;
+pub mod copy_version;
 pub mod dissent;
-pub mod trail;
+pub mod footprints;
+pub mod snapshot_groups;

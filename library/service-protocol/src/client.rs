@@ -1,6 +1,8 @@
 //! The client's side of the protocol: sends operations to the members, and accepts a result that enough of them return.
 
 mod calls;
+mod credentials;
+mod output;
 mod pinned_reads;
 mod queries;
 mod responders;
@@ -8,12 +10,13 @@ mod responders;
 use std::time::Duration;
 
 use bytes::Bytes;
-use mod_smart::{ReplicaId, SessionId, Signer, Time, Voters};
+use mod_smart::{ReplicaId, Time, Voters};
 
 use self::calls::Calls;
+pub use self::credentials::Credentials;
+pub use self::output::{Output, Ticket};
 use self::queries::Queries;
 use crate::command::Operation;
-use crate::identity::{Caller, Introduction};
 use crate::limits::OPERATION_BYTES_MAX;
 use crate::membership::Membership;
 use crate::message::{Status, ToClient, ToMember};
@@ -21,22 +24,6 @@ use crate::outcome::Failure;
 use crate::pinned;
 use crate::succession::Successor;
 use crate::tally::Tally;
-
-/// The id that the code around a [`Client`] gives an operation, below 2^63. Operations in flight must have distinct
-/// tickets, and a query's ticket must never be used again.
-pub type Ticket = u64;
-
-/// An action that the client's state machine, which does no I/O, asks the surrounding code to perform.
-#[derive(Debug, PartialEq, Eq)]
-pub enum Output {
-    /// Send the message to these members. The message may be lost.
-    Send(Voters, ToMember),
-    /// The operation with this ticket has ended, with this result.
-    Done(Ticket, Result<Bytes, Failure>),
-    /// The membership has changed: drop all links, and connect to the new members. Replica ids in later outputs and
-    /// inputs refer to the new membership.
-    Moved(Membership),
-}
 
 /// The state machine of a client, without I/O. After any inputs, the code that owns the connections calls
 /// [`Client::poll`].
@@ -55,18 +42,6 @@ pub struct Client {
     awaited_before: Option<u64>,
     pings_spared: u32,
     outputs: Vec<Output>,
-}
-
-/// The keys and the session number with which a client signs its requests.
-pub struct Credentials {
-    /// The public half of `key`, which no other client may ever have used.
-    pub caller: Caller,
-    /// The private key that signs requests.
-    pub key: Box<dyn Signer + Send>,
-    /// A statement, signed with the client's long-term key, that the per-connection key `caller` acts for the client.
-    pub introduction: Introduction,
-    /// The number of the caller's first session: the microseconds since 1970.
-    pub session: SessionId,
 }
 
 impl Client {

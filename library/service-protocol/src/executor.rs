@@ -1,6 +1,7 @@
 //! The replicated state: a service, with the last reply to each connected client, the agreed clock and the membership.
 
 mod clock;
+mod head;
 mod image;
 mod replies;
 
@@ -9,9 +10,10 @@ use mod_smart::{Client, InstanceId, Request};
 use sha2::{Digest as _, Sha256};
 
 use self::clock::Clock;
+use self::head::Head;
 pub use self::image::Image;
 use self::replies::{Replies, Verdict};
-use crate::checkpoints::trail::Footprint;
+use crate::checkpoints::footprints::Footprint;
 use crate::command::{Call, Change, Command, Operation, Reading};
 use crate::folder::Folders;
 use crate::identity::{Caller, Peer, PublicKey};
@@ -26,20 +28,6 @@ use crate::service::{At, BadState, Service, Storage};
 pub(crate) struct Executor<S> {
     service: S,
     head: Head,
-}
-
-/// The replicated state apart from the service's own.
-#[derive(Clone, Debug)]
-struct Head {
-    membership: Membership,
-    /// The last executed instance of this membership's group.
-    delivered: InstanceId,
-    /// How many operations the service has executed.
-    position: u64,
-    clock: Clock,
-    replies: Replies,
-    /// The random id of the last data folder that each member is known to have had.
-    folders: Folders,
 }
 
 impl<S: Service> Executor<S> {

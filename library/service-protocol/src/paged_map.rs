@@ -17,9 +17,8 @@ use std::fmt;
 use std::ops::Range;
 
 use bytes::Bytes;
-use mod_smart::limits::STATE_CHUNK_BYTES;
 
-use self::page::Page;
+use self::page::{PAGE_BYTES_MAX, Page};
 use crate::service::{BadState, State};
 
 /// A map from bytes to bytes, ordered by key, for a [`Service`](crate::service::Service) whose state is too large to
@@ -240,4 +239,3 @@ fn merge(pages: &mut Vec<Page>, written: Range<usize>, bytes_max: usize) {
 /// Members must agree on all three numbers.
 const PAGES_WHILE_GROWING: usize = 128;
 const PAGE_BYTES_MIN: usize = 16 << 10;
-const PAGE_BYTES_MAX: usize = STATE_CHUNK_BYTES;

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 use mod_smart::{InstanceId, Request, Voters};
 
-use crate::checkpoints::trail::Footprint;
+use crate::checkpoints::footprints::Footprint;
 use crate::command::Reading;
 use crate::executor::{Executor, Image};
 use crate::identity::{Peer, PublicKey};

@@ -168,14 +168,14 @@ impl Successor {
     }
 
     /// The members that have named the membership that follows theirs.
-    pub(crate) fn told(&self) -> Voters {
+    pub(crate) fn claimants(&self) -> Voters {
         self.claims.heard()
     }
 
     /// Whether so many members have named the next membership that `f + 1` correct ones know it. Until then the old
     /// group keeps running, so that lagging members can still decide the change.
     pub(crate) fn is_widely_known(&self) -> bool {
-        self.of.view().is_all_correct(self.told())
+        self.of.view().is_all_correct(self.claimants())
     }
 }
 

@@ -88,12 +88,12 @@ pub struct Supervisor {
     founded: Option<u64>,
     /// The memberships whose replicas run on this node: at most the newest and the one before.
     replicas: BTreeSet<u64>,
-    heard: Heard,
+    reports: StatusReports,
 }
 
 /// What other nodes have reported since the newest membership became known.
 #[derive(Debug)]
-struct Heard {
+struct StatusReports {
     after_newest: Successor,
     after_previous: Option<Successor>,
     /// The members that serve under the newest membership.
@@ -108,9 +108,9 @@ impl Supervisor {
     pub fn recover(me: PublicKey, found: Found) -> Result<(Self, Vec<Step>), FoundingStateLost> {
         let Found { lineage, folder, founding, has_previous_group } = found;
         let (newest, previous) = (lineage.newest().clone(), lineage.previous().filter(|_| has_previous_group).cloned());
-        let (founded, heard) = (founding.as_ref().map(|(number, _)| *number), Heard::nothing(&lineage));
+        let (founded, reports) = (founding.as_ref().map(|(number, _)| *number), StatusReports::nothing(&lineage));
         let (mut this, mut steps) =
-            (Self { me, lineage, folder, founded, replicas: BTreeSet::new(), heard }, Vec::new());
+            (Self { me, lineage, folder, founded, replicas: BTreeSet::new(), reports }, Vec::new());
         match founding {
             Some((number, founding)) if number == newest.number() => {
                 this.store_lineage(&mut steps);
@@ -154,18 +154,19 @@ impl Supervisor {
     /// decides has no successor.
     #[must_use]
     pub fn inquiries(&self, idle: Option<Duration>) -> Vec<(u64, Member)> {
-        let Heard { after_newest, after_previous, serving } = &self.heard;
+        let StatusReports { after_newest, after_previous, serving } = &self.reports;
         let (newest, is_retiring) = (self.lineage.newest(), self.retiring().is_some());
         let (is_stalled, awaits_beginning) = (idle.is_none_or(|idle| idle >= STALL), is_retiring && !self.has_begun());
         let of_newest = newest.places().filter(|(replica, _)| {
-            is_stalled && !after_newest.told().contains(*replica) || awaits_beginning && !serving.contains(*replica)
+            is_stalled && !after_newest.claimants().contains(*replica)
+                || awaits_beginning && !serving.contains(*replica)
         });
         let mut inquiries: Vec<_> = of_newest.map(|(_, member)| (newest.number(), member.clone())).collect();
         if let Some((previous, after)) = self.lineage.previous().zip(after_previous.as_ref())
             && is_retiring
             && !after.is_widely_known()
         {
-            let silent = previous.places().filter(|(replica, _)| !after.told().contains(*replica));
+            let silent = previous.places().filter(|(replica, _)| !after.claimants().contains(*replica));
             inquiries.extend(silent.map(|(_, member)| (previous.number(), member.clone())));
         }
         inquiries
@@ -178,15 +179,15 @@ impl Supervisor {
         let Some(member) = self.lineage.get(asked).and_then(|it| it.replica_of(key)) else { return steps };
         if asked == newest {
             if status.is_serving {
-                self.heard.serving.insert(member);
+                self.reports.serving.insert(member);
             }
-            if let Some(next) = self.heard.after_newest.on_status(member, status) {
+            if let Some(next) = self.reports.after_newest.on_status(member, status) {
                 self.adopt(&next, &mut steps);
             }
-        } else if let Some(after) = self.heard.after_previous.as_mut().filter(|_| asked + 1 == newest) {
+        } else if let Some(after) = self.reports.after_previous.as_mut().filter(|_| asked + 1 == newest) {
             after.on_status(member, status);
         }
-        let is_known = self.heard.after_previous.as_ref().is_some_and(Successor::is_widely_known);
+        let is_known = self.reports.after_previous.as_ref().is_some_and(Successor::is_widely_known);
         if let Some(previous) = self.retiring().filter(|_| is_known && self.has_begun()) {
             self.replicas.remove(&previous);
             // Store the memberships too. The newest may have been known only from the node's membership file, and the
@@ -232,7 +233,7 @@ impl Supervisor {
         let kept = self.replicas.split_off(&self.lineage.newest().number());
         steps.extend(std::mem::replace(&mut self.replicas, kept).into_iter().map(Step::Stop));
         self.lineage.extend(next);
-        self.heard = Heard::nothing(&self.lineage);
+        self.reports = StatusReports::nothing(&self.lineage);
         self.store_lineage(steps);
     }
 
@@ -270,11 +271,11 @@ impl Supervisor {
     /// which it begins: an old member may know of the change only from others, and need the old group to reach that
     /// state.
     fn has_begun(&self) -> bool {
-        self.lineage.newest().view().is_believable(self.heard.serving)
+        self.lineage.newest().view().is_believable(self.reports.serving)
     }
 }
 
-impl Heard {
+impl StatusReports {
     fn nothing(lineage: &Lineage) -> Self {
         let (after_newest, after_previous) =
             (Successor::of(lineage.newest().clone()), lineage.previous().cloned().map(Successor::of));

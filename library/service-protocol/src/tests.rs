@@ -1,15 +1,15 @@
 //! Single rules of servers and clients. The simulator runs them together with the consensus.
 #![allow(clippy::unwrap_used)]
 
-mod camps;
 mod circumstances;
 mod client;
 mod dissent;
+mod footprints;
 mod formats;
 mod responders;
 mod server;
+mod snapshot_groups;
 mod supervisor;
-mod trail;
 
 use bytes::Bytes;
 use mod_smart::{Client, Keyring, ReplicaId, Signature, Signer};

@@ -92,7 +92,7 @@ enum Command {
         folder: PathBuf,
         /// A new replica, which runs already. KEY is what `steeldb key` prints.
         #[arg(long, value_name = "MEMBER,HOST:PORT,KEY")]
-        add: Vec<members::Newcomer>,
+        add: Vec<members::NewMember>,
         /// A replica that leaves. If it runs, stop it only afterwards.
         #[arg(long, value_name = "MEMBER")]
         remove: Vec<u32>,

@@ -16,13 +16,13 @@ const CONNECT_TIME_MAX: Duration = Duration::from_secs(60);
 
 /// A replica that is to be added.
 #[derive(Clone)]
-pub struct Newcomer {
+pub struct NewMember {
     member: u32,
     address: String,
     key: PublicKey,
 }
 
-impl FromStr for Newcomer {
+impl FromStr for NewMember {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
@@ -45,7 +45,7 @@ pub fn key(folder: &Path, member: u32) -> Result<()> {
     Ok(())
 }
 
-pub async fn change(folder: &Path, added: &[Newcomer], removed: &[u32]) -> Result<()> {
+pub async fn change(folder: &Path, added: &[NewMember], removed: &[u32]) -> Result<()> {
     let group = LocalGroup::open(folder)?;
     let connecting = Client::connect(group.client()?.timeout(CHANGE_TIME_MAX));
     let client = tokio::time::timeout(CONNECT_TIME_MAX, connecting).await;
@@ -83,20 +83,20 @@ pub async fn change(folder: &Path, added: &[Newcomer], removed: &[u32]) -> Resul
 
 /// Whether the group already has the requested members, as when an interrupted command is repeated to write
 /// `membership.toml`. A removal alone never counts as done, because the member's number could be mistyped.
-fn is_done(present: &Membership, added: &[Newcomer], removed: &[u32]) -> bool {
+fn is_done(present: &Membership, added: &[NewMember], removed: &[u32]) -> bool {
     let members = || present.members().iter();
-    let has = |new: &Newcomer| members().any(|it| (it.id, &it.address, it.key) == (new.member, &new.address, new.key));
+    let has = |new: &NewMember| members().any(|it| (it.id, &it.address, it.key) == (new.member, &new.address, new.key));
     !added.is_empty() && added.iter().all(has) && members().all(|it| !removed.contains(&it.id))
 }
 
-fn next(present: &Membership, added: &[Newcomer], removed: &[u32]) -> Result<Membership> {
+fn next(present: &Membership, added: &[NewMember], removed: &[u32]) -> Result<Membership> {
     let is_member = |id| present.members().iter().any(|member| member.id == id);
     let mut next = present.next();
     for &id in removed {
         ensure!(is_member(id), "the group has no member {id}; `steeldb members FOLDER` lists those that it has");
         next = next.without_member(id);
     }
-    for (at, Newcomer { member: id, address, key }) in added.iter().enumerate() {
+    for (at, NewMember { member: id, address, key }) in added.iter().enumerate() {
         ensure!(!is_member(*id) || removed.contains(id), "the group has a member {id}; remove it too, to replace it");
         ensure!(added[..at].iter().all(|other| other.member != *id), "member {id} is added twice");
         next = next.member(*id, address, *key);

@@ -1,5 +1,6 @@
 //! A replica's own PostgreSQL: a cluster on a Unix socket, in a folder that only its user can enter.
 
+mod atomic_write;
 mod clusters;
 mod connection;
 
@@ -21,6 +22,8 @@ use nix::unistd::{User, geteuid};
 use replica_host::disk::private;
 use replicated_service::PublicKey;
 
+use self::atomic_write::write_atomically;
+use self::clusters::FORMAT_FILE;
 use crate::limits::OPEN_MAX;
 
 /// The database of the clients.
@@ -79,9 +82,7 @@ const SETUP: [&str; 6] = [
     include_str!("postgres/setup/schema.sql"),
 ];
 
-/// The file that marks a cluster as completely set up, and holds the version of that setup. A cluster of release 0.2.0
-/// has no such file.
-const FORMAT_FILE: &str = "data/steeldb-format";
+/// The version of the setup that this release writes into [`FORMAT_FILE`], and the only one that it opens.
 const FORMAT: &str = "11\n";
 
 /// The file that holds the log position at which the tables were found to have commits that the group lacks. It lies
@@ -450,17 +451,6 @@ async fn noting_silence<T>(is_silent: &AtomicBool, answer: impl Future<Output = 
         polls = polls.saturating_add(1);
         is_silent.store(polls >= POLLS_UNTIL_SILENT, Ordering::Relaxed);
     }
-}
-
-fn write_atomically(path: &Path, content: &[u8]) -> Result<()> {
-    let new = path.with_extension("new");
-    let write = || {
-        private::write(&new, content)?;
-        File::open(&new)?.sync_all()?;
-        fs::rename(&new, path)?;
-        path.parent().map_or(Ok(()), |folder| File::open(folder)?.sync_all())
-    };
-    write().with_context(|| format!("cannot write {}", path.display()))
 }
 
 impl Drop for Server {

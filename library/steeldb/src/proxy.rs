@@ -2,20 +2,21 @@
 //! the proxy.
 
 mod advisory;
-mod ballot;
 mod block;
 mod cancellation;
 mod claims;
 mod cursors;
 mod group;
+mod idempotent_block;
 mod local;
 mod masters;
 mod order;
+mod portals;
 mod savepoints;
 mod session;
 mod startup;
-mod tolerant;
 mod transaction;
+mod vote_count;
 
 use std::io;
 use std::sync::Arc;

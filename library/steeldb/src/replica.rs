@@ -2,7 +2,6 @@
 
 mod advisory;
 mod blocking;
-mod books;
 mod budget;
 mod capture;
 mod catalog;
@@ -11,12 +10,14 @@ mod database;
 mod engine;
 mod former;
 mod master;
+mod metadata;
 mod precedence;
 mod register;
 mod run;
 mod runs;
+mod table_mismatch;
 mod transactions;
-mod unfit;
+mod verdicts;
 
 use std::io::{self, Read};
 use std::panic::resume_unwind;
@@ -25,17 +26,17 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use anyhow::{Context, Result, bail, ensure};
 use blocking::Blocking;
-use books::Books;
 use bytes::Bytes;
 use copy::{Export, Import, Record, read_record};
-use database::{Database, Entry, Rivals};
+use database::{ConcurrentCommits, Database, Entry};
 use engine::{Engine, Ordered};
 pub use master::Master;
+use metadata::Metadata;
 use prost::Message;
 use register::Register;
 use replicated_service::{At, BadState, Error, Service, State, Storage};
+use table_mismatch::{Diagnosis, TableMismatch};
 use transactions::Transactions;
-use unfit::{Diagnosis, Unfit};
 
 use crate::effects::Effects;
 use crate::messages::{self, IsFresh, Outcome};
@@ -135,7 +136,7 @@ impl Service for Replica {
         let is_fresh = IsFresh::decode(query).is_ok_and(|query| match &self.inner().core.stage {
             Stage::Initial => false,
             Stage::Former(engine) => engine.register.is_fresh(query),
-            Stage::Current(engine) => engine.books.register.is_fresh(query),
+            Stage::Current(engine) => engine.metadata.register.is_fresh(query),
         });
         is_fresh.encode_to_vec().into()
     }
@@ -150,7 +151,7 @@ impl Service for Replica {
             (Stage::Former(engine), _) => engine.state(),
             (Stage::Current(engine), Some(database)) => {
                 or_stop(runtime.run(engine.sync(database)).inspect_err(|error| core.diagnosis.note(error)));
-                engine.books.state()
+                engine.metadata.state()
             }
             _ => former::engine::initial_state(),
         }
@@ -174,7 +175,7 @@ impl Service for Replica {
     /// this replica alone has refused a commit.
     fn state_stamp(&self) -> Bytes {
         match &self.inner().core.stage {
-            Stage::Current(engine) => engine.books.stamp.clone(),
+            Stage::Current(engine) => engine.metadata.stamp.clone(),
             Stage::Initial | Stage::Former(_) => Bytes::new(),
         }
     }
@@ -184,7 +185,7 @@ impl Core {
     /// Records what an error reveals about the state of the tables.
     fn note(&self, error: &anyhow::Error) {
         self.diagnosis.note(error);
-        if error.downcast_ref::<Unfit>().is_some_and(Unfit::has_other_commits)
+        if error.downcast_ref::<TableMismatch>().is_some_and(TableMismatch::has_other_commits)
             && let Some(database) = &self.database
             && let Err(why) = self.server.note_other_commits(database.version)
         {
@@ -197,7 +198,8 @@ impl Core {
         match &self.stage {
             Stage::Initial | Stage::Former(_) if current.is_some() => self.leave_former(at).await?,
             Stage::Initial => {
-                self.stage = Stage::Former(Box::new(former::engine::Engine::rebuild(&self.master, Vec::new()).await?))
+                self.stage =
+                    Stage::Former(Box::new(former::engine::Engine::rebuild(self.master.runs(), Vec::new()).await?))
             }
             _ => {}
         }
@@ -215,18 +217,18 @@ impl Core {
         };
         let database = open(&mut self.database, &self.server).await?;
         let outcome = engine.execute(database, ordered, at).await?;
-        self.diagnosis.note_positions(database.version, engine.books.stored);
+        self.diagnosis.note_positions(database.version, engine.metadata.stored);
         Ok(outcome)
     }
 
     /// Converts the group from release 0.2.0, moving that release's tables, if any, into the current database.
     async fn leave_former(&mut self, at: &At<'_>) -> Result<()> {
-        let (socket, entry) = (self.server.socket(), Books::default().next_entry(at, Bytes::new(), Bytes::new()));
+        let (socket, entry) = (self.server.socket(), Metadata::default().next_entry(at, Bytes::new(), Bytes::new()));
         let database = open(&mut self.database, &self.server).await?;
         let is_done = database.version >= at.position();
         // Refuse to convert if the current database already has commits. Replaying a journal from before the conversion
         // from release 0.2.0 would replace its tables, and lose all later commits.
-        ensure!(is_done || database.version == 0, Unfit::Foreign);
+        ensure!(is_done || database.version == 0, TableMismatch::Foreign);
         let mut register = Register::default();
         match std::mem::replace(&mut self.stage, Stage::Initial) {
             Stage::Former(mut former) if !is_done => {
@@ -243,21 +245,21 @@ impl Core {
             Stage::Former(former) => register = former.register,
             _ if is_done => {}
             _ => {
-                database.commit(&entry, &Effects::default(), Rivals::None).await?;
+                database.commit(&entry, &Effects::default(), ConcurrentCommits::None).await?;
             }
         }
         register.open.clear();
-        self.go_on_from(Books::after(register, entry)).await
+        self.go_on_from(Metadata::after(register, entry)).await
     }
 
     async fn restore(&mut self, state: State) -> Result<()> {
         self.stage = Stage::Initial;
         self.master.runs().clear(false);
-        match Books::read(&state)? {
-            Some(books) => self.go_on_from(books).await?,
+        match Metadata::read(&state)? {
+            Some(metadata) => self.go_on_from(metadata).await?,
             None if state == former::engine::initial_state() => {}
             None => {
-                let engine = former::engine::Engine::rebuild(&self.master, state.into_pages()).await;
+                let engine = former::engine::Engine::rebuild(self.master.runs(), state.into_pages()).await;
                 self.stage =
                     Stage::Former(Box::new(engine.context("cannot rebuild the database of release 23865a62")?));
             }
@@ -265,12 +267,12 @@ impl Core {
         Ok(())
     }
 
-    async fn go_on_from(&mut self, books: Books) -> Result<()> {
-        self.server.check_history(&books.history)?;
+    async fn go_on_from(&mut self, metadata: Metadata) -> Result<()> {
+        self.server.check_history(&metadata.history)?;
         let (transactions, database) =
-            (Transactions::new(&self.master, DATABASE), open(&mut self.database, &self.server).await?);
-        self.diagnosis.note_positions(database.version, books.stored);
-        self.stage = Stage::Current(Box::new(Engine::restore(books, transactions, database).await?));
+            (Transactions::new(self.master.runs(), DATABASE), open(&mut self.database, &self.server).await?);
+        self.diagnosis.note_positions(database.version, metadata.stored);
+        self.stage = Stage::Current(Box::new(Engine::restore(metadata, transactions, database).await?));
         drop_database(&mut Connection::open(&self.server.socket(), Role::Owner, "postgres").await?, FORMER_DATABASE)
             .await
     }
@@ -297,7 +299,7 @@ impl Inner {
     fn fill(&mut self, fill: impl FnOnce(&Blocking, &mut Transactions, &mut Database) -> Result<()>) -> io::Result<()> {
         let Self { core, runtime } = self;
         core.stage = Stage::Initial;
-        let mut transactions = Transactions::new(&core.master, DATABASE);
+        let mut transactions = Transactions::new(core.master.runs(), DATABASE);
         let filled = runtime
             .run(open(&mut core.database, &core.server))
             .and_then(|database| fill(runtime, &mut transactions, database));
@@ -319,8 +321,10 @@ impl Storage for Inner {
     /// The log position that a snapshot needs. Returns 0 for a state from another history of commits than the tables',
     /// so that no state transfer overwrites the tables before that state is refused.
     fn version_of(&self, snapshot: &State) -> u64 {
-        let books = Books::read(snapshot).ok().flatten();
-        books.filter(|books| !self.core.server.has_other_history(&books.history)).map_or(0, |books| books.stored)
+        let metadata = Metadata::read(snapshot).ok().flatten();
+        metadata
+            .filter(|metadata| !self.core.server.has_other_history(&metadata.history))
+            .map_or(0, |metadata| metadata.stored)
     }
 
     fn copy(&mut self, since: u64) -> io::Result<Box<dyn Read + Send>> {
@@ -337,7 +341,7 @@ impl Storage for Inner {
             // lacks. That finding no longer counts once the tables have taken a further commit of the group, which
             // shows that they fit.
             let noted = noted?;
-            ensure!(noted.is_none_or(|version| database.version > version), Unfit::Noted);
+            ensure!(noted.is_none_or(|version| database.version > version), TableMismatch::Noted);
             let socket = transactions.runs.socket();
             // Delete a failed copy at once. The next copy may be hours away, and a full disk may be why this one
             // failed.
@@ -376,12 +380,14 @@ impl Storage for Inner {
             // Check that the received log entries build on this replica's last entry. `f + 1` members have sent these
             // same bytes, so a faulty member cannot make this replica refuse its good tables.
             let last = runtime.run(database.recall(database.version))?;
-            let Record::Entry(base) = read_record(changes)? else { bail!(Unfit::OtherCommits) };
-            ensure!(last.is_some_and(|last| last.stamp == base.stamp), Unfit::OtherCommits);
+            let Record::Entry(base) = read_record(changes)? else { bail!(TableMismatch::OtherCommits) };
+            ensure!(last.is_some_and(|last| last.stamp == base.stamp), TableMismatch::OtherCommits);
             while let Record::Entry(entry) = read_record(changes)? {
                 let effects = Effects::decode(entry.effects.clone().context("an entry lacks its effects")?)?;
-                if let Some(why) = runtime.run(engine::apply(transactions, database, &entry, &effects, Rivals::None))? {
-                    bail!(Unfit::OtherRows(why.to_string()));
+                if let Some(why) =
+                    runtime.run(engine::apply(transactions, database, &entry, &effects, ConcurrentCommits::None))?
+                {
+                    bail!(TableMismatch::OtherRows(why.to_string()));
                 }
             }
             tracing::info!("the database has caught up with the others' commits");

@@ -1,12 +1,10 @@
 //! Decides which statements a replica runs, and finds out what it must know about them beforehand.
-//!
-//! A text with a semicolon goes to PostgreSQL in a Parse message, which takes only one statement. So the first words
-//! determine the statement's kind, and no COMMIT can hide behind them. What the words cannot show, the SQL in
-//! `postgres/setup` refuses in the database.
 
 mod catalogs;
+mod classify;
 mod edits;
 mod lock_waits;
+mod parser;
 mod rewriting;
 mod set_commands;
 mod shapes;
@@ -14,234 +12,22 @@ mod target;
 mod ties;
 mod tokens;
 mod tree;
+mod words;
 
 pub use catalogs::{cast_columns, reads_catalogs};
+pub use classify::{Kind, Scope, kind};
 pub use lock_waits::body_skips_locks;
-use postgresql_cst_parser::{ParserError, ResolvedNode};
 pub use rewriting::{Names, in_former_schema_change, in_query, in_schema_change};
 pub use set_commands::SetCommands;
 pub use target::target;
 pub use ties::{break_ties, may_have_ties};
-pub use tokens::{Class, Token, Tokens};
+pub use tokens::{Class, Token, Tokens, literal};
+pub use words::{first_words, outer_tokens, setting};
 
-use crate::protocol::{Report, Rows};
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Kind {
-    /// A statement that can read and write rows.
-    Query,
-    CopyFrom,
-    /// A statement that later ones depend on, although it writes no row: SAVEPOINT, those of cursors, and the like.
-    Control,
-    /// A LOCK that may keep writers out.
-    Lock,
-    RollbackTo,
-    Prepare,
-    /// SET of this setting.
-    Set {
-        name: String,
-        is_local: bool,
-    },
-    /// A statement that is committed as its text, and run again at every replica.
-    Replicated(Scope),
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Scope {
-    Schema,
-    /// CREATE TABLE AS. The statement is committed WITH NO DATA, and its rows are committed like inserted rows.
-    TableAs,
-    Truncate,
-    Analyze,
-}
-
-/// What CREATE, ALTER and DROP may name.
-const OBJECTS: [&str; 15] = [
-    "table",
-    "index",
-    "view",
-    "sequence",
-    "schema",
-    "type",
-    "domain",
-    "function",
-    "procedure",
-    "routine",
-    "trigger",
-    "rule",
-    "aggregate",
-    "operator",
-    "statistics",
-];
-
-/// The most tokens in a statement that is given to the parser. The parser recurses once for each element of a list, and
-/// must not exhaust the stack.
-const TOKENS_MAX: usize = 2000;
-
-/// The longest run of operator characters with a `/*` in it that is given to the parser. At each `/*` the parser reads
-/// to the end of the run and then goes back, which takes quadratic time.
-const COMMENT_SIGNS_MAX: usize = 200;
+use crate::protocol::Rows;
 
 /// Functions whose results depend on how one replica stores a table.
 const SIZES: [&str; 4] = ["pg_table_size", "pg_indexes_size", "pg_relation_size", "pg_total_relation_size"];
-
-pub fn kind(sql: &str) -> Result<Kind, Report> {
-    if sql.contains('\0') {
-        return Err(Report::new("22021", "a statement cannot contain a zero byte"));
-    }
-    let words = first_words(sql, 6);
-    let words: Vec<&str> = words.iter().map(String::as_str).collect();
-    let has = |word| outer_tokens(sql).any(|token| token.is(word));
-    let kind = match words[..] {
-        ["select" | "with" | "values" | "table" | "(" | "insert" | "update" | "delete" | "merge", ..]
-        | ["show" | "do" | "call" | "execute", ..] => Kind::Query,
-        // Refuse EXPLAIN of a statement that makes a table, because it would do so without firing the event triggers.
-        ["explain", ..] if !has("create") && (!has("into") || has("insert") || has("merge")) => Kind::Query,
-        ["explain", ..] => return Err(refusal(&["explain of a statement that makes a table"])),
-        ["copy", ..] if has("from") => Kind::CopyFrom,
-        ["copy", ..] => Kind::Query,
-        ["prepare", _, "as" | "(", ..] => Kind::Prepare,
-        ["rollback", "to", ..] | ["rollback", "work" | "transaction", "to", ..] => Kind::RollbackTo,
-        // ACCESS SHARE, the only mode with both words, keeps no writers out. `pg_dump` takes it for every table.
-        ["lock", ..] if !(has("access") && has("share")) => Kind::Lock,
-        ["savepoint" | "release" | "lock" | "declare" | "fetch" | "move" | "close", ..]
-        | ["set", "constraints", ..]
-        | ["set", "transaction", "read", "only" | "write"] => Kind::Control,
-        ["set", ..] => {
-            setting(sql).map(|(name, is_local)| Kind::Set { name, is_local }).ok_or_else(|| refusal(&words))?
-        }
-        ["truncate", ..] => Kind::Replicated(Scope::Truncate),
-        ["analyze" | "analyse", ..] => Kind::Replicated(Scope::Analyze),
-        ["comment", "on", ..] => Kind::Replicated(Scope::Schema),
-        ["create", "table", ..] if has("as") && has("execute") => return Err(refusal(&["create table as execute"])),
-        ["create", "table", ..] if has("as") => Kind::Replicated(Scope::TableAs),
-        ["create" | "alter" | "drop", ref rest @ ..]
-            if object(rest).is_some_and(|object| OBJECTS.contains(&object)) =>
-        {
-            Kind::Replicated(Scope::Schema)
-        }
-        _ => return Err(syntax_error(sql).unwrap_or_else(|| refusal(&words))),
-    };
-    let stores_text = || words[0] == "comment" || matches!(object(&words[1..]), Some("function" | "procedure"));
-    if lock_waits::skips_locks(sql) {
-        return Err(Report::unsupported("NOWAIT and SKIP LOCKED differ between replicas; wait for the lock"));
-    }
-    for token in Tokens::new(sql) {
-        if kind == Kind::Replicated(Scope::Schema)
-            && is_relative_time(token)
-            && rewriting::end_of_old_clock(sql, token).is_none()
-            && !stays_text(sql, token)
-            && !has("enum")
-            && !stores_text()
-        {
-            let message =
-                format!("{} in a change of the schema can be the time of each replica's own clock", token.text);
-            return Err(Report::unsupported(message).with_hint("Write now() for a time, and '..'::text for a text."));
-        }
-    }
-    Ok(kind)
-}
-
-/// Whether PostgreSQL would read the literal as a time of its own clock, as it does `'now'` and
-/// `'[today 10:00,infinity)'`.
-fn is_relative_time(token: Token) -> bool {
-    let words = || token.text.split(|it: char| !it.is_alphabetic()).filter(|word| !word.is_empty());
-    let is_among = |word: &str, known: &[&str]| known.iter().any(|it| it.eq_ignore_ascii_case(word));
-    let is_time = |word| is_among(word, &["now", "today", "tomorrow", "yesterday"]);
-    let is_usual =
-        |word| is_time(word) || is_among(word, &["infinity", "epoch", "allballs", "am", "pm", "z", "utc", "gmt"]);
-    // A literal with a time of day may also name a time zone, which has up to four words, as in
-    // `America/North_Dakota/Center`.
-    let has_hour = token.text.as_bytes().windows(3).any(|it| matches!(it, [b'0'..=b'9', b':', b'0'..=b'9']));
-    let others_max = if has_hour { 4 } else { 0 };
-    token.text.starts_with('\'') && words().any(is_time) && words().filter(|word| !is_usual(word)).count() <= others_max
-}
-
-/// Whether a literal is cast to a text type, and not on to a time type. `pg_dump` writes every text with such a cast.
-fn stays_text(sql: &str, literal: Token) -> bool {
-    const TIMES: [&str; 5] = ["date", "time", "timetz", "timestamp", "timestamptz"];
-    let callee = sql[..literal.start].trim_end().strip_suffix('(').map(|it| it.trim_end_matches([' ', '(', '"']));
-    let callee = callee.and_then(|it| it.rsplit(|it: char| !it.is_alphanumeric() && it != '_').next());
-    let is_padding =
-        |token: &Token| token.is_any(&["(", ")", "[", "]", "varying"]) || token.text.parse::<u32>().is_ok();
-    let mut tokens = Tokens::new(&sql[literal.end()..]).filter(|token| !is_padding(token));
-    let mut is_text = false;
-    while let Some(token) = tokens.next() {
-        if !token.is(":") {
-            is_text &= !(token.is("as") && tokens.next().is_some_and(|kind| kind.is_any(&TIMES)));
-            break;
-        }
-        is_text = tokens.nth(1).is_some_and(|kind| kind.is_any(&["text", "varchar", "character", "bpchar"]));
-        if !is_text {
-            break;
-        }
-    }
-    is_text && callee.is_none_or(|name| !TIMES.iter().any(|it| it.eq_ignore_ascii_case(name)))
-}
-
-/// The syntax tree by PostgreSQL's grammar, or an error. `None` if the parser cannot tell.
-fn parse(sql: &str) -> Option<Result<ResolvedNode, ParserError>> {
-    fits_parser(sql).then(|| std::panic::catch_unwind(|| postgresql_cst_parser::parse(sql)).ok())?
-}
-
-/// The syntax error in `sql`, worded as PostgreSQL would. No replica may be asked, since its grammar might accept the
-/// text and run it.
-fn syntax_error(sql: &str) -> Option<Report> {
-    let (start, end) = match parse(sql)?.err()? {
-        ParserError::ParseError { start_byte_pos, end_byte_pos, .. } => (start_byte_pos, end_byte_pos),
-        ParserError::ScanError { message } => return Some(Report::new("42601", message)),
-        ParserError::ScanReport(report) => return Some(Report::new("42601", report.message)),
-    };
-    let message = match sql.get(start..end)? {
-        "" => "syntax error at end of input".to_owned(),
-        token => format!("syntax error at or near \"{token}\""),
-    };
-    Some(Report::new("42601", message).with_position(1).behind(sql.get(..start)?))
-}
-
-fn fits_parser(sql: &str) -> bool {
-    let mut signs = sql.split(|it: char| !"~!@#^&|`?+-*/%<>=".contains(it));
-    if signs.any(|run| run.len() > COMMENT_SIGNS_MAX && run.contains("/*")) {
-        return false;
-    }
-    let mut follows_literal = false;
-    Tokens::new(sql).enumerate().all(|(count, token)| {
-        // Keep a literal with a backslash that follows another literal away from the parser. The parser may read a
-        // continued string as a separate one without escapes, and find tokens where this lexer counts none.
-        let is_doubtful = follows_literal && token.text.contains('\\');
-        follows_literal = token.class == Class::Literal;
-        count < TOKENS_MAX && !is_doubtful
-    })
-}
-
-fn object<'a>(words: &[&'a str]) -> Option<&'a str> {
-    words.iter().copied().find(|word| !["or", "replace", "unique", "constraint", "recursive"].contains(word))
-}
-
-fn refusal(words: &[&str]) -> Report {
-    let count = if matches!(words, ["create" | "alter" | "drop" | "set", _, ..]) { 2 } else { words.len().min(1) };
-    let name = words[..count].join(" ").to_uppercase();
-    Report::unsupported(format!("{name} is not supported; steeldb's README lists the statements that are"))
-}
-
-/// The name of the setting in a SET or a RESET, and whether it is LOCAL.
-pub fn setting(sql: &str) -> Option<(String, bool)> {
-    let mut tokens = Tokens::new(sql).skip(1).peekable();
-    let is_local = tokens.next_if(|token| token.is_any(&["local", "session"])).is_some_and(|token| token.is("local"));
-    let mut name = tokens.next()?.unquoted().to_ascii_lowercase();
-    while tokens.next_if(|token| token.is(".")).is_some() {
-        name = format!("{name}.{}", tokens.next()?.unquoted().to_ascii_lowercase());
-    }
-    let name = match &name[..] {
-        "time" => "timezone",
-        "schema" => "search_path",
-        "names" => "client_encoding",
-        "xml" => "xmloption",
-        "authorization" | "characteristics" | "transaction" => return None,
-        name => name,
-    };
-    Some((name.to_owned(), is_local))
-}
 
 /// The functions that a change of the schema would call for rows that exist, or for a constant.
 pub fn evaluated_calls(sql: &str) -> Vec<String> {
@@ -322,25 +108,6 @@ pub fn rows(sql: &str) -> Rows {
     }
 }
 
-/// The tokens outside all parentheses.
-pub fn outer_tokens(sql: &str) -> impl Iterator<Item = Token<'_>> {
-    let mut depth = 0_i64;
-    Tokens::new(sql).filter(move |token| {
-        depth += i64::from(token.text == "(") - i64::from(token.text == ")");
-        depth == 0
-    })
-}
-
-/// The text as an SQL string literal.
-pub fn literal(text: &str) -> String {
-    format!("E'{}'", text.replace('\0', "").replace('\\', "\\\\").replace('\'', "''"))
-}
-
-/// The first tokens, in lower case.
-pub fn first_words(sql: &str, count: usize) -> Vec<String> {
-    Tokens::new(sql).take(count).map(|token| token.text.to_ascii_lowercase()).collect()
-}
-
 /// The statements in the text of a simple query, without the empty ones.
 pub fn split(sql: &str) -> Vec<&str> {
     if !sql.contains(';') {
@@ -367,6 +134,7 @@ pub fn split(sql: &str) -> Vec<&str> {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use super::parser::fits_parser;
     use super::*;
 
     #[test]

@@ -7,8 +7,8 @@ use futures::future::join_all;
 use mod_smart::{InstanceId, MisbehaviourKind, ReplicaId};
 use replica_host::checkpoint::CheckpointStore;
 use replica_host::replica::misbehaviour::MisbehaviourCounts;
-use service_protocol::checkpoints::camps::SnapshotGroups;
 use service_protocol::checkpoints::dissent::Divergences;
+use service_protocol::checkpoints::snapshot_groups::SnapshotGroups;
 use service_protocol::membership::{Member, Membership};
 use tokio::time::{Instant, timeout};
 
@@ -70,8 +70,8 @@ impl Divergence {
             let checkpoints = unconfirmed(&self.checkpoints, &self.membership);
             if self.backlog.has_lasted(checkpoints, Instant::now()) && checkpoints >= 2 * told {
                 told = checkpoints;
-                let camps = camps(&self.membership, &self.key).await;
-                let (members, lateness) = (camps.to_string(), if camps.is_split() { "" } else { LATENESS });
+                let groups = compare_snapshots(&self.membership, &self.key).await;
+                let (members, lateness) = (groups.to_string(), if groups.is_split() { "" } else { LATENESS });
                 tracing::error!(
                     checkpoints,
                     members,
@@ -113,11 +113,11 @@ impl Backlog {
 
 /// The cause and the remedy, if the members' checkpoints show that no quorum has equal snapshots.
 pub(crate) async fn split_of(membership: &Membership, key: &SecretKey) -> Option<String> {
-    let camps = camps(membership, key).await;
-    camps.is_split().then(|| format!("no quorum has equal snapshots ({camps}): {CAUSE}. {REMEDY}"))
+    let groups = compare_snapshots(membership, key).await;
+    groups.is_split().then(|| format!("no quorum has equal snapshots ({groups}): {CAUSE}. {REMEDY}"))
 }
 
-async fn camps<'a>(membership: &'a Membership, key: &SecretKey) -> SnapshotGroups<'a> {
+async fn compare_snapshots<'a>(membership: &'a Membership, key: &SecretKey) -> SnapshotGroups<'a> {
     let ask = async |member: &Member| {
         let asking = async { Question::Unconfirmed.ask(&mut Link::visit(member, key).await?).await };
         timeout(VISIT_TIMEOUT, asking).await.ok()?.ok()?

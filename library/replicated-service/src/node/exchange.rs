@@ -1,7 +1,7 @@
 //! What members and administrators ask a member about its state, outside the consensus.
 //!
 //! A question travels as a [`ToMember::Ask`] with an id that no client uses. A member of release 0.2.0 declines such a
-//! question, or gives it to its [`Direct`](super::Direct) handler if the asker is a client there.
+//! question, or gives it to its [`Direct`](crate::Direct) handler if the asker is a client there.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use anyhow::bail;
 use bytes::Bytes;
 use mod_smart::InstanceId;
 use mod_smart::codec::{CodecError, Reader, Writer};
-use service_protocol::checkpoints::trail::Position;
+use service_protocol::checkpoints::footprints::Position;
 use service_protocol::executor::Image;
 use service_protocol::message::{ToClient, ToMember};
 
@@ -38,7 +38,7 @@ pub(super) enum Question {
     Close,
     /// Asks for the instance and the digest of each checkpoint that no quorum is known to have signed.
     Unconfirmed,
-    /// Asks for the member's [`HealthReport`](super::census::HealthReport), and the digest of its state after its last
+    /// Asks for the member's [`HealthReport`](super::health::HealthReport), and the digest of its state after its last
     /// decision up to this position.
     HealthReport(Position),
 }

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
 
 use mod_smart::{Decision, InstanceId, Sealed};
 use replica_host::work_pool::ClientRoom;
-use service_protocol::checkpoints::trail::RecentFootprints;
+use service_protocol::checkpoints::footprints::RecentFootprints;
 use service_protocol::executor::Image;
 use service_protocol::identity::Peer;
 use service_protocol::membership::Membership;
@@ -113,7 +113,7 @@ pub(super) struct Progress {
     /// The difference between this member's latest clock reading and the agreed time, in microseconds.
     pub(super) clock_offset: AtomicU64,
     pub(super) is_filling: watch::Sender<bool>,
-    trail: Mutex<RecentFootprints>,
+    footprints: Mutex<RecentFootprints>,
     stop: CancellationToken,
     /// Why the service's thread has ended. `None` while it runs.
     ended: watch::Sender<Option<Error>>,
@@ -131,8 +131,8 @@ impl Progress {
         self.ended.borrow().is_some()
     }
 
-    pub(super) fn trail(&self) -> MutexGuard<'_, RecentFootprints> {
-        self.trail.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(super) fn footprints(&self) -> MutexGuard<'_, RecentFootprints> {
+        self.footprints.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -288,7 +288,7 @@ fn perform<S: Service>(server: &mut Server<S>, job: Job, context: &mut ThreadCon
         Job::Deliver { membership, decision: Decision { instance, ref requests, .. }, .. } => {
             let has_changed = server.deliver(membership, instance, requests.iter().map(Sealed::value), messages);
             if let Some(footprint) = server.footprint() {
-                context.progress.trail().note(footprint);
+                context.progress.footprints().note(footprint);
             }
             return Ok(has_changed);
         }
@@ -323,7 +323,7 @@ fn restore<S: Service>(
     if !server.needs(&image) {
         return Ok(());
     }
-    *context.progress.trail() = RecentFootprints::default();
+    *context.progress.footprints() = RecentFootprints::default();
     if let Some(storage) = server.storage() {
         context.progress.is_filling.send_replace(true);
         if context.filler.fill(storage, &image, saving)? == Fill::Outdated {

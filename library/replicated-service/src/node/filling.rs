@@ -13,8 +13,8 @@ use std::time::Duration;
 use bytes::{Buf as _, Bytes};
 use mod_smart::{InstanceId, Time};
 use replica_host::checkpoint::CheckpointStore;
-use service_protocol::checkpoints::aim::CopyVersionEstimate;
-use service_protocol::checkpoints::trail::Position;
+use service_protocol::checkpoints::copy_version::CopyVersionEstimate;
+use service_protocol::checkpoints::footprints::Position;
 use service_protocol::executor::Image;
 use service_protocol::identity::PublicKey;
 use service_protocol::membership::{Member, Membership};
@@ -106,7 +106,7 @@ impl CheckpointSaves {
 
 /// The storage version that a download starts from, the one that it must reach, and how earlier attempts went.
 #[derive(Clone, Copy)]
-struct Wanted {
+struct DownloadGoal {
     /// The version that the storage has.
     from: u64,
     needed: u64,
@@ -151,10 +151,10 @@ impl Filler {
             tracing::info!(from, needed, "filling the storage from the other members");
             let (memberships, key) = (self.memberships(image.membership(), image.delivered()), self.key.clone());
             let stalls = Arc::clone(&self.stalls);
-            let wanted = Wanted { from, needed, position, breaks, stalls: stalls.load(Ordering::SeqCst) };
+            let goal = DownloadGoal { from, needed, position, breaks, stalls: stalls.load(Ordering::SeqCst) };
             self.spawn(async move {
                 let mut sources = Sources::new(memberships, &key);
-                let ended = sources.download(wanted, &sender).await;
+                let ended = sources.download(goal, &sender).await;
                 if ended.is_none() && sources.reserve.is_zero() {
                     tracing::warn!("a member that the fill needs is slow: look at the others' disks and links");
                     stalls.fetch_add(1, Ordering::SeqCst);
@@ -271,15 +271,15 @@ impl Sources {
         Self { memberships, keys, question, answers, reserve: Duration::MAX, _tasks: tasks }
     }
 
-    async fn download(&mut self, wanted: Wanted, parts: &mpsc::Sender<Part>) -> Option<()> {
-        let Some((number, export, version)) = self.open(wanted).await else {
+    async fn download(&mut self, goal: DownloadGoal, parts: &mpsc::Sender<Part>) -> Option<()> {
+        let Some((number, export, version)) = self.open(goal).await else {
             self.close().await;
             return parts.send(Part::Outdated).await.ok();
         };
         parts.send(Part::Opened(export)).await.ok()?;
         // Double the waiting time for each earlier download that ran out of it. A faulty member looks like a slow one,
         // so the next download either does without that member, or waits twice as long.
-        let factor = 2_u32.saturating_pow(wanted.stalls);
+        let factor = 2_u32.saturating_pow(goal.stalls);
         self.reserve = LEASE * factor;
         for index in 0.. {
             self.reserve = self.reserve.saturating_add(RESERVE_PER_CHUNK * factor);
@@ -332,12 +332,12 @@ impl Sources {
     /// Asks until enough members offer a download that leads to the same storage version. Gives up if too few offer any
     /// copy, or after several failures, which a Byzantine member can cause once a correct one declines. It gives up
     /// only if the members have a later checkpoint to try instead: otherwise nobody might ever reach a later state.
-    async fn open(&mut self, wanted: Wanted) -> Option<(u64, Export, u64)> {
-        let Wanted { from, needed, position, breaks, stalls } = wanted;
+    async fn open(&mut self, goal: DownloadGoal) -> Option<(u64, Export, u64)> {
+        let DownloadGoal { from, needed, position, breaks, stalls } = goal;
         if breaks >= BREAKS_MAX && self.have_checkpoint_after(position).await {
             return None;
         }
-        let (mut aim, mut have_moved_on, start) = (CopyVersionEstimate::default(), false, Instant::now());
+        let (mut estimate, mut have_moved_on, start) = (CopyVersionEstimate::default(), false, Instant::now());
         let mut warning_due = start + WARNING_PAUSE;
         let time = |instant: Instant| Time(instant.duration_since(start).as_nanos() as u64);
         // Round 0 asks for the changes since this member's storage version. After downloads that ran out of time, every
@@ -353,7 +353,7 @@ impl Sources {
                     return Some((number, export, version_in(&answer).unwrap_or(needed)));
                 }
             } else {
-                let export = Export::Copy { since: needed, at: aim.version(time(Instant::now())) };
+                let export = Export::Copy { since: needed, at: estimate.version(time(Instant::now())) };
                 let (answers, offered_at) = self.offers(Question::Open(number, export), needed).await;
                 let versions = answers.values().flatten().filter_map(|answer| version_in(answer));
                 let versions: BTreeSet<u64> = versions.filter(|version| *version >= needed).collect();
@@ -367,7 +367,7 @@ impl Sources {
                 }
                 let is_reached = |version: &u64| self.is_believable(&answers, |it| version_in(it) >= Some(*version));
                 let reached = versions.iter().copied().rfind(is_reached);
-                aim.on_round(offered_at.map(time).zip(reached));
+                estimate.on_round(offered_at.map(time).zip(reached));
                 if reached.is_none() || round >= ROUNDS_MAX {
                     // Give up only if an earlier round found that the members have a later checkpoint. Members that
                     // report one now may have started only after this round's request for a copy, and may yet offer

@@ -68,7 +68,7 @@ pub(super) struct Group {
     /// The damage that the replica has found on its disk. Weak, because the value holds the journal's folder.
     damage: Weak<DamageSeen>,
     misbehaviour: Arc<MisbehaviourCounts>,
-    dissent: Mutex<DivergenceTracker>,
+    divergence_tracker: Mutex<DivergenceTracker>,
 }
 
 impl Group {
@@ -98,9 +98,9 @@ impl Group {
     /// Whether more than `f` members have contradicted a quorum's checkpoint, which shows that the group has two
     /// histories.
     pub(super) fn has_two_histories(&self) -> bool {
-        let mut dissent = self.dissent.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut divergence_tracker = self.divergence_tracker.lock().unwrap_or_else(PoisonError::into_inner);
         let stable = self.checkpoints().and_then(|checkpoints| checkpoints.stable_instance());
-        dissent.has_two_histories(self.membership.view(), stable, &divergences(&self.misbehaviour))
+        divergence_tracker.has_two_histories(self.membership.view(), stable, &divergences(&self.misbehaviour))
     }
 
     /// The highest instance that the service must execute before it answers a query. See
@@ -210,7 +210,7 @@ impl Replica {
             checkpoints: Arc::downgrade(&checkpoints),
             damage: Arc::downgrade(&handle.damage),
             misbehaviour: Arc::clone(&misbehaviour),
-            dissent: Mutex::new(DivergenceTracker::new(checkpoints.stable_instance())),
+            divergence_tracker: Mutex::new(DivergenceTracker::new(checkpoints.stable_instance())),
         });
         let ignored = if host.rewound == Some(number) {
             IgnoredReports::Until(checkpoints.stable_instance())

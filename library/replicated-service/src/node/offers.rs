@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use service_protocol::checkpoints::camps;
+use service_protocol::checkpoints::snapshot_groups;
 use service_protocol::identity::PublicKey;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::timeout;
@@ -66,7 +66,7 @@ impl Offers {
                     offer.answer(index, &asker).await
                 }
                 Question::Close => offer.take().map(|_| Bytes::new()),
-                Question::Unconfirmed => Some(camps::encode(&group?.checkpoints()?.unconfirmed())),
+                Question::Unconfirmed => Some(snapshot_groups::encode(&group?.checkpoints()?.unconfirmed())),
                 // The connection's task answers health questions itself, so that they do not wait behind the reading of
                 // a chunk.
                 Question::HealthReport(_) => None,

@@ -28,7 +28,7 @@ pub(super) struct Connection {
 }
 
 /// A connection's entry in the table of client connections. Dropping the value removes the entry.
-pub(super) struct Place<'a> {
+pub(super) struct Registration<'a> {
     peers: &'a Peers,
     peer: Peer,
     pub(super) connection: Arc<Connection>,
@@ -36,7 +36,7 @@ pub(super) struct Place<'a> {
 
 impl Peers {
     /// Registers a connection. An earlier connection of the same peer is ended, because it was lost unnoticed.
-    pub(super) fn enter(&self, peer: Peer) -> Place<'_> {
+    pub(super) fn enter(&self, peer: Peer) -> Registration<'_> {
         let outbox = Outbox::new(OUTBOX_BYTES_MAX, OUTBOX_FRAMES_MAX);
         let (is_subscribed, replaced) = (true.into(), CancellationToken::new());
         let connection = Arc::new(Connection { outbox, is_subscribed, replaced, membership: Mutex::default() });
@@ -44,7 +44,7 @@ impl Peers {
             earlier.outbox.close();
             earlier.replaced.cancel();
         }
-        Place { peers: self, peer, connection }
+        Registration { peers: self, peer, connection }
     }
 
     /// Sends a message that a client has asked for, even if the client has unsubscribed from replies.
@@ -116,7 +116,7 @@ impl Extend<(Peer, ToClient)> for &Peers {
     }
 }
 
-impl Drop for Place<'_> {
+impl Drop for Registration<'_> {
     fn drop(&mut self) {
         let mut peers = self.peers.lock();
         if peers.get(&self.peer).is_some_and(|connection| Arc::ptr_eq(connection, &self.connection)) {

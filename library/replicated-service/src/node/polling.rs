@@ -1,5 +1,5 @@
 //! Asks the other members for their health, and checks which node answers at this member's own address. The findings go
-//! to [`super::census`].
+//! to [`super::health`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,8 +11,8 @@ use service_protocol::message::{Status, ToClient, ToMember};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use super::census::{HealthReport, LATE, Occupant, Pace};
 use super::exchange::Question;
+use super::health::{AddressOwner, HealthReport, LATE, ServiceHealth};
 use super::shared::Shared;
 use crate::key::random;
 use crate::link::Link;
@@ -22,7 +22,7 @@ pub(super) async fn poll_members(shared: Arc<Shared>) {
     let mut lineage = shared.lineage.subscribe();
     loop {
         let membership = lineage.borrow_and_update().newest().clone();
-        shared.census.begin();
+        shared.health_reports.begin();
         let _tasks = follow_all(&shared, &membership);
         if lineage.changed().await.is_err() {
             return;
@@ -54,13 +54,13 @@ async fn find_itself(shared: Arc<Shared>, membership: u64, own: Member) {
     let was_elsewhere = |it: &Member| it.key == own.key && it.address != own.address;
     let has_moved = shared.lineage.borrow().previous().is_some_and(|it| it.members().iter().any(was_elsewhere));
     loop {
-        let occupant = match leads_here(&shared, membership, &own).await {
-            Ok(true) => return shared.census.note_occupant(Occupant::Itself),
-            Ok(false) => Occupant::Twin,
-            Err(_) if has_moved => Occupant::Nobody,
-            Err(_) => Occupant::Itself,
+        let address_owner = match leads_here(&shared, membership, &own).await {
+            Ok(true) => return shared.health_reports.note_address_owner(AddressOwner::Itself),
+            Ok(false) => AddressOwner::NodeWithSameKey,
+            Err(_) if has_moved => AddressOwner::Nobody,
+            Err(_) => AddressOwner::Itself,
         };
-        shared.census.note_occupant(occupant);
+        shared.health_reports.note_address_owner(address_owner);
         sleep(LATE).await;
     }
 }
@@ -87,7 +87,7 @@ async fn follow(shared: Arc<Shared>, membership: u64, member: Member) {
     loop {
         if let Err(error) = poll_over_one_link(&shared, membership, &member).await {
             tracing::trace!(member = member.id, "it does not say how it is: {error:#}");
-            shared.census.forget(member.key);
+            shared.health_reports.forget(member.key);
         }
         sleep(PAUSE).await;
     }
@@ -97,11 +97,11 @@ async fn follow(shared: Arc<Shared>, membership: u64, member: Member) {
 async fn poll_over_one_link(shared: &Shared, membership: u64, member: &Member) -> anyhow::Result<()> {
     let mut link = Link::visit(member, &shared.host.key).await?;
     let progress = &shared.host.execution.progress;
-    let question = || Question::HealthReport(progress.trail().end());
+    let question = || Question::HealthReport(progress.footprints().end());
     while let Ok(answer) = timeout(LATE, question().ask(&mut link)).await {
         let Some((health, footprint)) = answer?.as_deref().and_then(HealthReport::decode) else { break };
-        let is_alike = footprint.and_then(|it| progress.trail().is_alike(it));
-        shared.census.note(member.key, health, is_alike);
+        let is_alike = footprint.and_then(|it| progress.footprints().is_alike(it));
+        shared.health_reports.note(member.key, health, is_alike);
         sleep(PAUSE).await;
     }
     // Fall back to pings, because the member did not answer the health question. A member of release 0.2.0 tells only
@@ -109,8 +109,8 @@ async fn poll_over_one_link(shared: &Shared, membership: u64, member: &Member) -
     for _ in 0..PINGS_MAX {
         match link.ask(&ToMember::Ping { membership, awaited: None }).await? {
             ToClient::Status(status) => {
-                let pace = if status.is_serving { Pace::KeepsUp } else { Pace::Lags };
-                shared.census.note(member.key, HealthReport { membership, pace, is_silent: false }, None);
+                let service = if status.is_serving { ServiceHealth::KeepsUp } else { ServiceHealth::Lags };
+                shared.health_reports.note(member.key, HealthReport { membership, service, is_silent: false }, None);
             }
             // The member knows the health question, and was only slow to answer it.
             ToClient::Answer { result: Some(late), .. } if HealthReport::decode(&late).is_some() => break,

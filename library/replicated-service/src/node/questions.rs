@@ -1,4 +1,4 @@
-//! Waits for the answers of the [`Direct`](super::Direct) handler, which may take as long as it likes.
+//! Waits for the answers of the [`Direct`](crate::Direct) handler, which may take as long as it likes.
 //!
 //! So these questions have a byte quota of their own. In the quota for the client's requests, they could keep out the
 //! very requests that the handler waits for.

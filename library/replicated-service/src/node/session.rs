@@ -94,8 +94,8 @@ async fn serve(shared: &Shared, reads: Reads, connection: Accepted) -> anyhow::R
     let hello = timeout(SILENCE_MAX, reader.read_frame()).await??.context("it was closed")?;
     let ToMember::Hello { caller } = ToMember::decode(hello.payload)? else { bail!("it does not begin with a hello") };
     let (host, peer) = (&shared.host, Peer { caller, client });
-    let (place, questions) = (host.peers.enter(peer), Questions::new(host.member_pool.client(spki.clone())));
-    let (work, connection) = (host.client_pool.client(spki), &place.connection);
+    let (registration, questions) = (host.peers.enter(peer), Questions::new(host.member_pool.client(spki.clone())));
+    let (work, connection) = (host.client_pool.client(spki), &registration.connection);
     let mut session = Session { shared, peer, connection, work, reads, verified: None, questions };
     let writing = async {
         connection.replaced.run_until_cancelled(write_frames(&connection.outbox, writer)).await.transpose()?;
@@ -253,7 +253,7 @@ impl Session<'_> {
     fn on_exchange(&mut self, question: Bytes, permit: ClientRoom) -> anyhow::Result<()> {
         let (bytes, question) = (question.len(), exchange::Question::decode(question)?);
         if let exchange::Question::HealthReport(end) = question {
-            let footprint = self.shared.host.execution.progress.trail().up_to(end);
+            let footprint = self.shared.host.execution.progress.footprints().up_to(end);
             let result = Some(NodeStatus::of(self.shared).health().encode(footprint));
             self.send(&ToClient::Answer { id: EXCHANGE_ID, result });
             return Ok(());

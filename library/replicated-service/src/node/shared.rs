@@ -7,26 +7,18 @@ use service_protocol::message::Status;
 use service_protocol::succession::Lineage;
 use tokio::sync::watch;
 
-use super::Direct;
-use super::census::HealthReports;
 use super::group::{Group, Host};
+use super::health::HealthReports;
 use super::offers::Offers;
 use super::store::StoredFounding;
-
-/// The service's own health checks: see [`NodeConfig::service_troubles`](super::NodeConfig::service_troubles).
-#[derive(Clone, Default)]
-pub(super) struct Probes {
-    pub(super) stall: Option<Probe>,
-    pub(super) trouble: Option<Probe>,
-}
-
-type Probe = Arc<dyn Fn() -> Option<&'static str> + Send + Sync>;
+use crate::direct::Direct;
+use crate::node_config::Probes;
 
 pub(super) struct Shared {
     pub(super) host: Host,
     pub(super) direct: Option<Arc<dyn Direct>>,
     pub(super) offers: Offers,
-    pub(super) census: HealthReports,
+    pub(super) health_reports: HealthReports,
     pub(super) probes: Probes,
     /// The known memberships. Each is durable before it appears here, except a newer one with which the node was
     /// started.

@@ -6,8 +6,8 @@ use std::time::{Duration, SystemTime};
 use prometheus::core::Collector as _;
 use prometheus::{Gauge, TextEncoder};
 
-use super::census::{HealthReport, LATE, Occupant, Pace, Shortages};
 use super::divergence::UNCONFIRMED_MAX;
+use super::health::{AddressOwner, HealthReport, LATE, ServiceHealth, Shortages};
 use super::shared::Shared;
 
 /// The state of a node at one moment. The other members' reports can add a trouble, but cannot hide one that the node
@@ -51,7 +51,7 @@ pub struct NodeStatus {
     /// start. A node that is only replaying its journal needs no other node.
     lacks_founding: bool,
     has_failed: bool,
-    occupant: Occupant,
+    address_owner: AddressOwner,
     shortages: Shortages,
     service_stall: Option<&'static str>,
     service_trouble: Option<&'static str>,
@@ -88,29 +88,29 @@ impl NodeStatus {
             has_replica: replica.is_some(),
             lacks_founding: replica.is_none() && founded < membership.number(),
             has_failed: progress.has_ended(),
-            occupant: shared.census.occupant(),
+            address_owner: shared.health_reports.address_owner(),
             shortages: Shortages::default(),
             service_stall: shared.probes.stall.as_ref().and_then(|probe| probe()),
             service_trouble: shared.probes.trouble.as_ref().and_then(|probe| probe()),
         };
-        Self { shortages: shared.census.shortages(&membership, shared.host.key.public(), own.health()), ..own }
+        Self { shortages: shared.health_reports.shortages(&membership, shared.host.key.public(), own.health()), ..own }
     }
 
     /// The health report that this node gives the other members.
     pub(super) fn health(&self) -> HealthReport {
         let is_out_of_step = self.shortages.equals || self.repeats_transfers || is_late(self.lag);
-        let pace = if self.is_filling {
-            Pace::Fills
+        let service = if self.is_filling {
+            ServiceHealth::Fills
         } else if self.lacks_founding {
-            Pace::Unfounded
+            ServiceHealth::Unfounded
         } else if self.service_stall.is_some() {
-            Pace::Hangs
+            ServiceHealth::Hangs
         } else if self.has_failed || self.service_trouble.is_some() || !self.has_replica || is_out_of_step {
-            Pace::Lags
+            ServiceHealth::Lags
         } else {
-            Pace::KeepsUp
+            ServiceHealth::KeepsUp
         };
-        HealthReport { membership: self.membership, pace, is_silent: self.has_replica && !self.is_voting }
+        HealthReport { membership: self.membership, service, is_silent: self.has_replica && !self.is_voting }
     }
 
     /// What is wrong, with what to do about it. `None` says that the group orders and executes, and this member votes
@@ -124,7 +124,7 @@ impl NodeStatus {
         } else if self.member.is_none() {
             "it is no member; an administrator adds it. If it was added, start it with the newest membership file; if \
              it was removed, stop it"
-        } else if self.occupant == Occupant::Twin {
+        } else if self.address_owner == AddressOwner::NodeWithSameKey {
             // The advice names the newest membership because, around a change of address, two nodes with one key may
             // use different memberships, and each may report the other.
             "another node with its key runs at the address of its member, and two with one key count as a faulty \
@@ -159,7 +159,7 @@ impl NodeStatus {
             stall
         } else if self.is_filling {
             "its storage is being filled from the other members; keep those running"
-        } else if self.occupant == Occupant::Nobody && (!self.is_voting || is_late(self.lag)) {
+        } else if self.address_owner == AddressOwner::Nobody && (!self.is_voting || is_late(self.lag)) {
             "its member has moved to an address at which it does not find itself; stop it, and start it there. If it \
              is there, check that a quorum runs, votes, and can reach each other"
         } else if !self.has_replica {
@@ -268,7 +268,7 @@ mod tests {
             repeats_transfers: false,
             lacks_founding: false,
             has_failed: false,
-            occupant: Occupant::Itself,
+            address_owner: AddressOwner::Itself,
             shortages: Shortages::default(),
             service_stall: None,
             service_trouble: None,
@@ -282,11 +282,11 @@ mod tests {
     #[test]
     fn a_group_that_orders_and_does_not_execute_is_a_trouble() {
         let mut status = well();
-        assert_eq!(status.health().pace, Pace::KeepsUp);
+        assert_eq!(status.health().service, ServiceHealth::KeepsUp);
         status.shortages.services = true;
         assert!(says(&status, "too few members"));
-        assert_eq!(NodeStatus { is_filling: true, ..well() }.health().pace, Pace::Fills);
-        assert_eq!(NodeStatus { lag: Some(2 * LATE), ..well() }.health().pace, Pace::Lags);
+        assert_eq!(NodeStatus { is_filling: true, ..well() }.health().service, ServiceHealth::Fills);
+        assert_eq!(NodeStatus { lag: Some(2 * LATE), ..well() }.health().service, ServiceHealth::Lags);
     }
 
     #[test]
@@ -304,7 +304,7 @@ mod tests {
         let shortages = Shortages { services: true, ..Shortages::default() };
         let stalled = NodeStatus { service_stall: Some("stall"), shortages, ..well() };
         let troubled = NodeStatus { service_trouble: Some("trouble"), shortages, ..well() };
-        assert_eq!([stalled.health().pace, troubled.health().pace], [Pace::Hangs, Pace::Lags]);
+        assert_eq!([stalled.health().service, troubled.health().service], [ServiceHealth::Hangs, ServiceHealth::Lags]);
         assert_eq!([stalled.trouble(), troubled.trouble()], [Some("stall"), Some("trouble")]);
         assert_eq!(NodeStatus { lag: None, since_decision: None, ..stalled }.trouble(), Some("stall"));
         assert!(says(&NodeStatus { lag: None, ..troubled }, "behind"));
@@ -326,7 +326,7 @@ mod tests {
     #[test]
     fn a_member_that_repeats_state_transfers_does_not_keep_up_however_recent_its_state_is() {
         let repeating = NodeStatus { repeats_transfers: true, ..well() };
-        assert_eq!(repeating.health().pace, Pace::Lags);
+        assert_eq!(repeating.health().service, ServiceHealth::Lags);
         assert!(says(&repeating, "one state transfer after another"));
         let mut late = NodeStatus { lag: None, since_decision: None, ..repeating };
         assert!(says(&late, "one state transfer after another"));
@@ -348,7 +348,7 @@ mod tests {
 
     #[test]
     fn a_move_to_an_address_where_nobody_answers_explains_a_lag_and_is_no_trouble_by_itself() {
-        let moved = NodeStatus { occupant: Occupant::Nobody, ..well() };
+        let moved = NodeStatus { address_owner: AddressOwner::Nobody, ..well() };
         assert_eq!(moved.trouble(), None);
         assert!(says(&NodeStatus { lag: None, ..moved }, "has moved"));
     }
@@ -362,7 +362,7 @@ mod tests {
     fn a_member_that_would_lose_its_vote_at_a_restart_is_not_healthy_and_still_counts_for_the_others() {
         let status = NodeStatus { has_journal_flaw: true, ..well() };
         assert!(says(&status, "keep it running"));
-        assert_eq!(status.health().pace, Pace::KeepsUp);
+        assert_eq!(status.health().service, ServiceHealth::KeepsUp);
     }
 
     #[test]

@@ -15,19 +15,20 @@ use service_protocol::supervisor::{Found, Founding, Step, Supervisor};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use super::census::HealthReports;
 use super::divergence::Halt;
 use super::execution::{Execution, Job};
 use super::filling::Filler;
+use super::founding;
 use super::group::{Host, Replica, wait_until_released};
+use super::health::HealthReports;
 use super::inquiries::inquire;
 use super::listening::{Listening, bind};
 use super::offers::Offers;
 use super::peers::Peers;
 use super::shared::Shared;
 use super::store::{FOUNDING, FoundingState, GROUP, Store};
-use super::{NodeConfig, founding};
 use crate::error::Error;
+use crate::node_config::NodeConfig;
 
 /// A node that has recovered, and listens.
 pub(super) struct Running {
@@ -78,8 +79,8 @@ impl Running {
         let rewound = drops_unconfirmed.then_some(lineage.newest().number());
         let host =
             Host { key, folder: folder.id, execution, peers, client_pool, member_pool, meshes, durability, rewound };
-        let (offers, census) = (Offers::default(), HealthReports::default());
-        let shared = Arc::new(Shared { host, direct, offers, census, probes, lineage: shown, group, founding });
+        let (offers, health_reports) = (Offers::default(), HealthReports::default());
+        let shared = Arc::new(Shared { host, direct, offers, health_reports, probes, lineage: shown, group, founding });
         let mut parts = Parts { shared, store, replicas: BTreeMap::new() };
         let recovered = async {
             let founding = parts.load_founding(&lineage).await?;

@@ -10,9 +10,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use mod_smart::{Client, FrontendId, ReplicaId, Request, RequestId, Sequence, SessionId, Time, View, Voters};
 
+use super::credentials::Credentials;
+use super::output::{Output, Ticket};
 use super::pinned_reads::{End, PinnedReads};
 use super::responders::{Responders, Round};
-use super::{Credentials, Output, Ticket};
 use crate::command::{Call, Operation};
 use crate::identity::Caller;
 use crate::limits::{CALL_BYTES_FULL, CALL_OPERATIONS_MAX};
@@ -25,7 +26,7 @@ pub(super) struct Calls {
     credentials: Credentials,
     waiting: VecDeque<(Ticket, Operation)>,
     reads: PinnedReads,
-    flight: Option<Flight>,
+    flight: Option<CallInFlight>,
     /// Whether correct members gave different replies to this client's last call (batch of operations). They store that
     /// reply, so their checkpoints differ until another call replaces it. The client therefore sends one, even if it is
     /// empty.
@@ -44,7 +45,7 @@ pub(super) struct Calls {
 }
 
 /// The batch of operations that is in flight, with the replies so far.
-struct Flight {
+struct CallInFlight {
     call: Call,
     tickets: Vec<Ticket>,
     /// A lower bound on how many calls of all clients the service had executed when this call began.
@@ -169,7 +170,7 @@ impl Calls {
     /// Tells members to start or stop sending replies. Only the members chosen for the request in flight should reply,
     /// and all members once those replies are late.
     fn subscribe(&mut self, now: Time, view: &View, serving: Voters, outputs: &mut Vec<Output>) {
-        let Some(Flight { round, call, .. }) = &mut self.flight else { return };
+        let Some(CallInFlight { round, call, .. }) = &mut self.flight else { return };
         if round.widens_at.is_some_and(|at| at <= now) {
             self.responders.widen(round, view.replicas().collect());
         }
@@ -195,12 +196,12 @@ impl Calls {
     /// Sends the request in flight, also to members that have replied: their answers may be needed to learn that the
     /// session has ended.
     fn resend(&self, members: Voters, membership: u64, outputs: &mut Vec<Output>) {
-        if let Some(Flight { request: Some(request), .. }) = &self.flight {
+        if let Some(CallInFlight { request: Some(request), .. }) = &self.flight {
             outputs.push(Output::Send(members, ToMember::Request { membership, request: request.clone() }));
         }
     }
 
-    fn gather(&mut self, now: Time, view: &View, serving: Voters) -> Flight {
+    fn gather(&mut self, now: Time, view: &View, serving: Voters) -> CallInFlight {
         let (mut tickets, mut operations, mut bytes) = (Vec::new(), Vec::new(), 0);
         while bytes < CALL_BYTES_FULL
             && tickets.len() < CALL_OPERATIONS_MAX
@@ -216,7 +217,7 @@ impl Calls {
         let (since, replies) = (self.executed, Tally::default());
         let round = self.responders.begin(now, serving, |members| view.is_believable(members));
         let (caught_up, pause) = (Voters::NONE, RESEND_PAUSE_MIN);
-        Flight { call, tickets, since, request: None, round, replies, caught_up, resend_at: now, pause }
+        CallInFlight { call, tickets, since, request: None, round, replies, caught_up, resend_at: now, pause }
     }
 
     pub(super) fn on_reply(
@@ -228,15 +229,15 @@ impl Calls {
         outcome: Bytes,
         outputs: &mut Vec<Output>,
     ) {
-        let is_believed = |flight: &mut Flight| {
+        let is_believed = |flight: &mut CallInFlight| {
             flight.call.number == number && view.is_believable(flight.replies.add(member, &outcome))
         };
         let believed = self.flight.take_if(is_believed);
         self.has_split |=
             believed.is_none() && self.flight.as_ref().is_some_and(|flight| flight.replies.is_split(view));
         let ended = believed.or_else(|| self.flight.take_if(|_| self.has_split));
-        let Some(Flight { call, tickets, round, replies, .. }) = ended else {
-            let differs = |flight: &&mut Flight| flight.replies.iter().any(|(_, other)| *other != outcome);
+        let Some(CallInFlight { call, tickets, round, replies, .. }) = ended else {
+            let differs = |flight: &&mut CallInFlight| flight.replies.iter().any(|(_, other)| *other != outcome);
             if let Some(flight) = self.flight.as_mut().filter(|flight| flight.call.number == number).filter(differs) {
                 flight.round.widens_at = flight.round.widens_at.map(|_| now);
             }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use mod_smart::{ReplicaId, Time, View, Voters};
 
-use super::{Output, Ticket};
+use super::output::{Output, Ticket};
 use crate::limits::{CALL_BYTES_FULL, CALL_OPERATIONS_MAX};
 use crate::message::ToMember;
 use crate::outcome::Failure;

@@ -7,8 +7,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use mod_smart::{ReplicaId, Time, View, Voters};
 
+use super::output::{Output, Ticket};
 use super::responders::{Responders, Round};
-use super::{Output, Ticket};
 use crate::identity::Caller;
 use crate::membership::Membership;
 use crate::message::ToMember;
@@ -134,8 +134,8 @@ impl Query {
         let with_missing =
             |equal: Voters| equal.iter().chain(self.round.asked.iter().filter(|it| !heard.contains(*it))).collect();
         let results = self.answers.iter().filter(|(_, answer)| answer.is_some());
-        let mut camps = results.map(|(_, answer)| self.answers.saying(answer)).chain([Voters::NONE]);
-        camps.any(|equal| view.is_quorum(with_missing(equal)))
+        let mut groups = results.map(|(_, answer)| self.answers.saying(answer)).chain([Voters::NONE]);
+        groups.any(|equal| view.is_quorum(with_missing(equal)))
     }
 }
 

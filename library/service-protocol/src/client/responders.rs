@@ -33,7 +33,7 @@ pub(super) struct Round {
     pub(super) widens_at: Option<Time>,
     preferred: Voters,
     /// Whether all serving members were asked from the beginning of the operation.
-    is_survey: bool,
+    asks_all: bool,
 }
 
 impl Responders {
@@ -51,10 +51,10 @@ impl Responders {
                 preferred.insert(*member);
             }
         }
-        let is_survey = !self.is_measured || self.narrow_rounds >= NARROW_ROUNDS_MAX || preferred == serving;
-        self.narrow_rounds = if is_survey { 0 } else { self.narrow_rounds + 1 };
-        let (asked, widens_at) = if is_survey { (serving, None) } else { (preferred, Some(now.after(self.timeout()))) };
-        Round { began: now, asked, widens_at, preferred, is_survey }
+        let asks_all = !self.is_measured || self.narrow_rounds >= NARROW_ROUNDS_MAX || preferred == serving;
+        self.narrow_rounds = if asks_all { 0 } else { self.narrow_rounds + 1 };
+        let (asked, widens_at) = if asks_all { (serving, None) } else { (preferred, Some(now.after(self.timeout()))) };
+        Round { began: now, asked, widens_at, preferred, asks_all }
     }
 
     /// How long the chosen members may take before the others are asked too.
@@ -74,7 +74,7 @@ impl Responders {
     /// front. Chosen members that had no part in the result move to the end.
     pub(super) fn on_result(&mut self, now: Time, round: &Round, agreeing: Voters) {
         let taken = round.taken(now).min(LATENCY_MAX);
-        if round.is_survey {
+        if round.asks_all {
             let was_late = taken > self.timeout();
             self.latency = taken.max((self.latency + taken) / 2);
             // Trust the measured latency only if it is close to this result's. Otherwise one pause of the group would
@@ -83,7 +83,7 @@ impl Responders {
         }
         // Keep the order of preference if all members were asked and the result came almost at once. Otherwise all
         // clients would pick the same members, which are only a few microseconds nearer.
-        if !round.is_survey || taken > NEGLIGIBLE {
+        if !round.asks_all || taken > NEGLIGIBLE {
             let has_failed = |member| round.preferred.contains(member) && !agreeing.contains(member);
             self.order.sort_by_key(|member| (!agreeing.contains(*member), has_failed(*member)));
         }

@@ -11,8 +11,8 @@ use mod_smart::InstanceId;
 use mod_smart::checkpoint::{Chunking, Snapshot};
 use mod_smart::codec::{CodecError, Reader, Writer};
 
-use super::Head;
 use super::clock::Clock;
+use super::head::Head;
 use super::replies::Replies;
 use crate::folder::{FolderId, read_folders, write_folders};
 use crate::identity::PublicKey;

@@ -7,8 +7,10 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use mod_smart::limits::STATE_CHUNK_BYTES;
 
-use super::PAGE_BYTES_MAX;
+/// The size limit of a page with more than one entry: one chunk of a checkpoint. Members must agree on it.
+pub(super) const PAGE_BYTES_MAX: usize = STATE_CHUNK_BYTES;
 
 #[derive(Clone, Default)]
 pub(super) struct Page {

@@ -98,7 +98,9 @@ pub(super) fn request(client: Client, body: Bytes) -> Request {
 
 pub(super) fn call_of(
     key: &Key,
-    (name, number, repeated_since): (usize, u64, Option<u64>),
+    name: usize,
+    number: u64,
+    repeated_since: Option<u64>,
     operations: Vec<Operation>,
 ) -> Request {
     let call = Call { introduction: key.introduce(caller(name)), number, repeated_since, operations };
@@ -106,7 +108,7 @@ pub(super) fn call_of(
 }
 
 fn call(name: usize, number: u64, repeated_since: Option<u64>, operation: &'static str) -> Request {
-    call_of(&USER, (name, number, repeated_since), vec![Operation::Execute(text(operation))])
+    call_of(&USER, name, number, repeated_since, vec![Operation::Execute(text(operation))])
 }
 
 pub(super) fn reading(member: u8, micros: u64) -> Request {
@@ -138,7 +140,7 @@ fn a_call_that_comes_again_is_answered_and_not_executed_also_after_a_restore() {
 fn a_repeated_call_of_an_evicted_caller_is_never_executed_twice() {
     let mut member = Member::new();
     member.deliver(1, &[call(0, 1, None, "x"), call(0, 2, None, "x")]);
-    let others: Vec<_> = (1..=CALLERS_MAX).map(|name| call_of(&USER, (name, 1, None), Vec::new())).collect();
+    let others: Vec<_> = (1..=CALLERS_MAX).map(|name| call_of(&USER, name, 1, None, Vec::new())).collect();
     member.deliver(2, &others);
     assert_eq!(member.execute(call(0, 1, Some(0), "x")), Outcome::Forgotten);
     assert_eq!(member.execute(call(0, 2, Some(1), "x")), Outcome::Forgotten, "the entry of call 1 proves nothing");
@@ -151,7 +153,7 @@ fn results_are_bounded_and_the_oldest_are_forgotten_without_executing_again() {
     assert_eq!(member.execute(call(0, 1, None, "excess")), Outcome::Results(vec![Err(Failure::ResultTooLarge)]));
     let two = vec![Operation::Execute(text("full")); 2];
     for name in 1..=4 {
-        let Outcome::Results(results) = member.execute(call_of(&USER, (name, 1, None), two.clone())) else { panic!() };
+        let Outcome::Results(results) = member.execute(call_of(&USER, name, 1, None, two.clone())) else { panic!() };
         assert_eq!(results.len(), 1, "the second operation is left for the next call");
     }
     assert_eq!(member.execute(call(1, 1, Some(0), "x")), Outcome::Forgotten);
@@ -183,7 +185,7 @@ fn a_query_waits_for_what_the_member_has_accepted_or_may_have_before_its_restart
     assert_eq!(member.query(Some(1)), [Some(text("1"))]);
     assert_eq!(member.query(None), [None], "it has lost its votes");
     assert_eq!(member.query(Some(2)), []);
-    let change = call_of(&ADMINISTRATOR, (2, 1, None), vec![change_to(membership().next().build().unwrap())]);
+    let change = call_of(&ADMINISTRATOR, 2, 1, None, vec![change_to(membership().next().build().unwrap())]);
     assert_eq!(answers(member.deliver(2, &[change])), [None], "the next membership may have gone on");
     assert_eq!(member.query(Some(0)), [None]);
 }
@@ -191,7 +193,7 @@ fn a_query_waits_for_what_the_member_has_accepted_or_may_have_before_its_restart
 #[test]
 fn only_an_administrator_changes_the_membership_and_nothing_is_executed_after_that_in_the_old_one() {
     let (mut member, next) = (Member::new(), membership().next().without_member(3).build().unwrap());
-    let change = |key, number, to| call_of(key, (1, number, None), vec![change_to(to)]);
+    let change = |key, number, to| call_of(key, 1, number, None, vec![change_to(to)]);
     assert_eq!(member.execute(change(&USER, 1, next.clone())), Outcome::Results(vec![Err(Failure::NotAdministrator)]));
     assert_eq!(member.execute(change(&ADMINISTRATOR, 2, membership())), Outcome::Results(vec![Err(Failure::NotNext)]));
     assert_eq!(member.deliver(2, &[change(&ADMINISTRATOR, 3, next.clone()), call(2, 1, None, "x")]).len(), 1);
@@ -207,7 +209,7 @@ fn a_change_is_refused_and_the_service_goes_on_if_its_state_is_too_large_to_hand
         let service = Log(vec![Bytes::from(vec![0; 1 << 20]); count]);
         Member::from(Server::new(service, membership()).image())
     };
-    let change = || call_of(&ADMINISTRATOR, (2, 1, None), vec![change_to(membership().next().build().unwrap())]);
+    let change = || call_of(&ADMINISTRATOR, 2, 1, None, vec![change_to(membership().next().build().unwrap())]);
     let (mut large, mut fitting) = (with_mebibytes(4096), with_mebibytes(4096 - 20));
     let Outcome::Results(results) = large.execute(change()) else { panic!("forgotten") };
     assert_matches!(&results[..], [Err(why)] if why.to_string().contains("too large"), "{results:?}");
@@ -224,8 +226,8 @@ fn nobody_speaks_for_another_client_or_another_clock() {
     let (good, of_another_caller) = (call(1, 1, None, "x"), call(2, 1, None, "x"));
     assert_eq!(check(&good), Ok(()));
     assert_eq!(check(&Request { body: of_another_caller.body, ..good.clone() }), Err(Invalid::Signature));
-    assert_eq!(check(&call_of(&Key(7), (1, 1, None), Vec::new())), Err(Invalid::NotAdmitted));
-    assert_eq!(check(&call_of(&Key(3), (1, 1, None), Vec::new())), Err(Invalid::NotAdmitted), "a member");
+    assert_eq!(check(&call_of(&Key(7), 1, 1, None, Vec::new())), Err(Invalid::NotAdmitted));
+    assert_eq!(check(&call_of(&Key(3), 1, 1, None, Vec::new())), Err(Invalid::NotAdmitted), "a member");
     assert_eq!(check(&reading(0, 1)), Ok(()));
     let forged = Reading::sign(membership().view().group(), (ReplicaId(0), Key(0).folder()), 1, [0; 32], &Key(3));
     assert_eq!(check(&Request { body: forged.encode(), ..reading(0, 1) }), Err(Invalid::Signature));
@@ -238,7 +240,7 @@ fn an_image_has_the_same_pages_however_it_is_cut_and_changed_bytes_never_panic()
     let (mut member, mut random) = (Member::new(), fastrand::Rng::with_seed(1));
     member.deliver(1, &[call(1, 1, None, "one"), call(2, 1, None, ""), call(3, 1, None, "three"), reading(0, 5)]);
     let (image, change) = (member.0.image().encode(), change_to(membership().next().build().unwrap()));
-    let samples = [image.concat(), call_of(&USER, (1, 1, Some(1)), vec![change]).body, reading(0, 1).body];
+    let samples = [image.concat(), call_of(&USER, 1, 1, Some(1), vec![change]).body, reading(0, 1).body];
     for _ in 0..500 {
         let mut rest = image.concat();
         let pieces =
@@ -259,9 +261,9 @@ fn a_call_holds_one_change_at_most_and_its_settings_are_checked() {
     let check = |request: &Request| validate(request, &membership(), &Keys, &mut None);
     let settings = WrittenSettings { window: Some(23), ..WrittenSettings::default() };
     let change = change_to(membership().next().ordering(settings.try_into().unwrap()).build().unwrap());
-    let good = call_of(&USER, (1, 1, None), vec![Operation::Execute(text("x")), change.clone()]);
+    let good = call_of(&USER, 1, 1, None, vec![Operation::Execute(text("x")), change.clone()]);
     assert_eq!(check(&good), Ok(()));
-    assert_matches!(check(&call_of(&USER, (1, 1, None), vec![change; 2])), Err(Invalid::Malformed(_)));
+    assert_matches!(check(&call_of(&USER, 1, 1, None, vec![change; 2])), Err(Invalid::Malformed(_)));
 
     let mut without_window = good.body.to_vec();
     let window = without_window.windows(8).position(|bytes| bytes == 23_u64.to_be_bytes()).unwrap();
@@ -333,7 +335,7 @@ fn a_member_that_recovers_without_its_state_forgets_neither_its_votes_nor_its_me
     let (mut member, mut other) = (Member::new(), Member::new());
     other.deliver(1, &[call(1, 1, None, "x")]);
     let earlier = other.0.image();
-    other.deliver(2, &[call_of(&ADMINISTRATOR, (2, 1, None), vec![change_to(membership().next().build().unwrap())])]);
+    other.deliver(2, &[call_of(&ADMINISTRATOR, 2, 1, None, vec![change_to(membership().next().build().unwrap())])]);
     member.0.forgo(other.0.image(), &mut Vec::new());
     member.0.restore(earlier, &mut Vec::new()).unwrap();
     assert!(!member.0.is_in(0), "it would execute the next group's decisions with a gap");
@@ -372,8 +374,7 @@ fn a_pinned_read_is_answered_after_the_decision_of_its_call_and_leaves_no_trace(
         answers(messages)
     };
     assert_eq!(pin(&mut member, 1), []);
-    let decisions =
-        [vec![call(2, 1, None, "x")], vec![call_of(&USER, (1, 1, None), Vec::new()), call(2, 2, None, "x")]];
+    let decisions = [vec![call(2, 1, None, "x")], vec![call_of(&USER, 1, 1, None, Vec::new()), call(2, 2, None, "x")]];
     assert_eq!(answers(member.deliver(1, &decisions[0])), []);
     assert_eq!(answers(member.deliver(2, &decisions[1])), [Some(text("2"))]);
     (1..).zip(&decisions).for_each(|(instance, requests)| drop(unasked.deliver(instance, requests)));

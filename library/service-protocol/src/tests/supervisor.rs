@@ -23,7 +23,7 @@ fn second() -> Membership {
 fn founding_state(before: &[Request]) -> Image {
     let mut member = Member::new();
     member.deliver(1, before);
-    member.deliver(2, &[call_of(&ADMINISTRATOR, (1, 1, None), vec![change_to(second())])]);
+    member.deliver(2, &[call_of(&ADMINISTRATOR, 1, 1, None, vec![change_to(second())])]);
     member.0.image()
 }
 

@@ -14,7 +14,11 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, ensure};
 use replica_host::disk::private;
 
-use super::{FORMAT_FILE, write_atomically};
+use super::atomic_write::write_atomically;
+
+/// The file that marks a cluster as completely set up, and holds the version of that setup. A cluster of release 0.2.0
+/// has no such file.
+pub(super) const FORMAT_FILE: &str = "data/steeldb-format";
 
 /// The prefix of the name of a cluster that is set aside. Nothing compares such a cluster with the group's tables, so
 /// only an operator deletes it.

@@ -2,7 +2,7 @@
 
 use prost::Message;
 
-use super::Report;
+use super::report::Report;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Message)]
 pub struct AdvisoryLock {

@@ -8,7 +8,7 @@
 use bytes::Bytes;
 use sha2::{Digest, Sha256};
 
-use super::{Answer, Rows, Step};
+use super::statement::{Answer, Rows, Step};
 use crate::wire;
 
 pub struct Fingerprint {

@@ -1,7 +1,6 @@
 //! The messages of one connection, in the simple and the extended protocol.
 
 mod locking;
-mod portals;
 mod prepared;
 mod statements;
 
@@ -12,12 +11,11 @@ use std::sync::Arc;
 use bytes::{Buf, Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-use self::portals::Portal;
-use self::prepared::Prepared;
 use super::block::Block;
 use super::cancellation::Cancellation;
 use super::cursors::Cursors;
 use super::group::Group;
+use super::portals::Portal;
 use super::startup::{self, Settings, Startup};
 use crate::messages::Step;
 use crate::protocol::{AdvisoryLock, Answer, Report};
@@ -76,6 +74,14 @@ pub struct Session<S> {
     /// The advisory locks whose grant has not been sent to the application yet, each with the offset of that answer in
     /// `output`.
     fresh_locks: Vec<(usize, AdvisoryLock)>,
+}
+
+/// A statement that the application has prepared with a Parse message.
+#[derive(Clone)]
+struct Prepared {
+    step: Step,
+    /// The columns that the application was last told of.
+    told: Option<Bytes>,
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {

@@ -70,7 +70,7 @@ pub struct Entry {
 /// Whether other transactions have committed since the snapshot of the transaction that is applied. If not, PostgreSQL
 /// has checked the foreign keys already, when it ran the statements.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Rivals {
+pub enum ConcurrentCommits {
     None,
     Some,
 }
@@ -125,28 +125,33 @@ impl Database {
 
     /// Applies a transaction's changes, and adds `entry` to the commit log. If the changes do not apply, changes
     /// nothing and returns the reason.
-    pub async fn commit(&mut self, entry: &Entry, effects: &Effects, rivals: Rivals) -> Result<Option<Report>> {
+    pub async fn commit(
+        &mut self,
+        entry: &Entry,
+        effects: &Effects,
+        concurrent: ConcurrentCommits,
+    ) -> Result<Option<Report>> {
         let has_advice = effects.segments.iter().flat_map(|segment| &segment.tables).any(Table::has_advice);
         // Never update in place together with a change of the schema. Whether a new index covers the old version of an
         // updated row depends on the free space in its page.
         let is_in_place = has_advice && effects.statements().next().is_none();
-        if is_in_place && self.try_commit(entry, effects, rivals, Updates::InPlace).await?.is_none() {
+        if is_in_place && self.try_commit(entry, effects, concurrent, Updates::InPlace).await?.is_none() {
             return Ok(None);
         }
-        self.try_commit(entry, effects, rivals, Updates::Split).await
+        self.try_commit(entry, effects, concurrent, Updates::Split).await
     }
 
     async fn try_commit(
         &mut self,
         entry: &Entry,
         effects: &Effects,
-        rivals: Rivals,
+        concurrent: ConcurrentCommits,
         updates: Updates,
     ) -> Result<Option<Report>> {
         let applying = async {
             self.connection.run("BEGIN; SET CONSTRAINTS ALL DEFERRED").await?;
             for segment in &effects.segments {
-                self.apply(segment, rivals, updates).await?;
+                self.apply(segment, concurrent, updates).await?;
             }
             let logged_bytes = self.queue_entry(entry);
             self.connection.queue_call("COMMIT", &[]);
@@ -192,10 +197,10 @@ impl Database {
 
     /// Adds rows and sequence values from another member's copy of the database.
     pub async fn load(&mut self, segment: &Segment) -> Result<()> {
-        self.apply(segment, Rivals::None, Updates::Split).await
+        self.apply(segment, ConcurrentCommits::None, Updates::Split).await
     }
 
-    async fn apply(&mut self, segment: &Segment, rivals: Rivals, updates: Updates) -> Result<()> {
+    async fn apply(&mut self, segment: &Segment, concurrent: ConcurrentCommits, updates: Updates) -> Result<()> {
         for table in &segment.tables {
             self.plan(&table.name).await?;
         }
@@ -203,7 +208,7 @@ impl Database {
         for table in &segment.tables {
             queue_rows(&mut self.connection, &self.plans[&table.name], table, updates, &mut expected);
         }
-        for table in segment.tables.iter().filter(|_| rivals == Rivals::Some) {
+        for table in segment.tables.iter().filter(|_| concurrent == ConcurrentCommits::Some) {
             queue_checks(&mut self.connection, &self.plans[&table.name], table, &mut expected);
         }
         for Sequence { name, value, is_called, is_set } in &segment.sequences {

@@ -1,7 +1,6 @@
 //! What a replica does without ordering: it runs a transaction's statements for a proxy (as that transaction's master),
 //! or runs them again to check another replica's answers.
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -18,10 +17,9 @@ use super::former;
 use super::precedence::{GRACE, Precedence};
 use super::register::{Owner, owner};
 use super::run::{Dialect, Run};
-use super::runs::{Applying, Rank, Runs, Seen, Turn};
-use crate::limits::former::CHECKS_MAX;
+use super::runs::{Applying, Progress, Rank, Runs, Turn};
 use crate::limits::{LOCK_WAIT_MAX, PART_BYTES, PIECE_BYTES, STATEMENT_TIME_MAX};
-use crate::messages::{self, Failure, Outcome, Question, Verdict};
+use crate::messages::{self, Failure, Outcome, Question};
 use crate::postgres::EXPORT;
 use crate::protocol::{Answer, Fingerprint, Reply, Report, Request, RequestKind, Script, Status, Step, unmarked};
 use crate::sql::Tokens;
@@ -47,9 +45,6 @@ struct Shared {
     /// When a change of the schema began to wait for its locks. Each commit takes those locks away again, so the change
     /// would starve if new transactions kept coming.
     schema_waits_since: Mutex<Option<Instant>>,
-    /// For proxies of release 0.2.0: this replica's verdicts on the answers of the last transactions that committed
-    /// nothing, by the number that each ordered outcome names.
-    verdicts: Mutex<BTreeMap<u64, Verdict>>,
 }
 
 impl Direct for Master {
@@ -63,7 +58,7 @@ impl Direct for Master {
                 Ok(request) => shared.reply(request, &owner).await.unwrap_or_else(Reply::from),
                 Err(_) => Status::Unfit.into(),
             };
-            Reply { commits: shared.runs.seen.borrow().commits, ..reply }.encode_to_vec().into()
+            Reply { commits: shared.runs.progress.borrow().commits, ..reply }.encode_to_vec().into()
         })
     }
 
@@ -74,26 +69,12 @@ impl Direct for Master {
 
 impl Master {
     pub(super) fn new(socket: PathBuf, is_silent: Arc<AtomicBool>) -> Self {
-        let (runs, (schema_waits_since, verdicts)) = (Arc::new(Runs::new(socket)), Default::default());
-        Self(Arc::new(Shared {
-            precedence: Precedence::new(Arc::clone(&runs)),
-            runs,
-            is_silent,
-            schema_waits_since,
-            verdicts,
-        }))
+        let (runs, schema_waits_since) = (Arc::new(Runs::new(socket)), Mutex::default());
+        Self(Arc::new(Shared { precedence: Precedence::new(Arc::clone(&runs)), runs, is_silent, schema_waits_since }))
     }
 
     pub(super) fn runs(&self) -> &Arc<Runs> {
         &self.0.runs
-    }
-
-    pub(super) fn remember(&self, check: u64, verdict: Verdict) {
-        let mut verdicts = lock(&self.0.verdicts);
-        verdicts.insert(check, verdict);
-        if verdicts.len() > CHECKS_MAX {
-            verdicts.pop_first();
-        }
     }
 }
 
@@ -102,10 +83,10 @@ impl Shared {
         let (kind, Request { transaction, commits, offset, script, .. }) = (request.kind(), request);
         // Wait until this replica has opened the transaction, since the client may have heard of it from faster
         // replicas. A replica that lags answers no pings either.
-        if !self.sees(STATEMENT_TIME_MAX, |seen| seen.begun >= transaction).await {
+        if !self.wait_for_progress(STATEMENT_TIME_MAX, |progress| progress.begun >= transaction).await {
             return Err(Status::Unfit);
         }
-        if !self.runs.seen.borrow().is_current {
+        if !self.runs.progress.borrow().is_current {
             return Err(Status::Waiting);
         }
         let mut reply = Reply::from(Status::Done);
@@ -127,8 +108,9 @@ impl Shared {
                     self.runs.uploaded(transaction, owner).map(|(script, charge)| (script.into(), Some(charge)))?
                 };
                 let script = Script::decode(script).map_err(|_| Status::Unfit)?;
-                self.sees(COMMITS_WAIT_MAX, |seen| seen.commits >= commits).await;
-                self.sees(STATEMENT_TIME_MAX, |seen| seen.applying != Some(Applying::Schema)).await;
+                self.wait_for_progress(COMMITS_WAIT_MAX, |progress| progress.commits >= commits).await;
+                self.wait_for_progress(STATEMENT_TIME_MAX, |progress| progress.applying != Some(Applying::Schema))
+                    .await;
                 reply = self.run(transaction, owner, kind, &script).await?;
             }
         }
@@ -146,8 +128,8 @@ impl Shared {
         timeout(STATEMENT_TIME_MAX, answering).await.map_err(|_| Status::Unfit)
     }
 
-    async fn sees(&self, time_limit: Duration, holds: impl Fn(&Seen) -> bool) -> bool {
-        timeout(time_limit, self.runs.seen.subscribe().wait_for(holds)).await.is_ok()
+    async fn wait_for_progress(&self, time_limit: Duration, holds: impl Fn(&Progress) -> bool) -> bool {
+        timeout(time_limit, self.runs.progress.subscribe().wait_for(holds)).await.is_ok()
     }
 
     async fn run(&self, transaction: u64, owner: &Owner, kind: RequestKind, script: &Script) -> Result<Reply, Status> {
@@ -203,12 +185,14 @@ impl Shared {
         // again to apply the commit. And with an advisory lock, the reply must count the commit of the lock's last
         // holder, or the two transactions would conflict.
         let has_locks = reply.answer.as_ref().is_some_and(|piece| !piece.locks.is_empty());
-        let Seen { commits, applying, .. } = *self.runs.seen.borrow();
+        let Progress { commits, applying, .. } = *self.runs.progress.borrow();
         let awaits_holder = has_locks && applying == Some(Applying::RowsOfHolder);
         let may_lose = awaits_holder || (relies_on_locks && turn.overlaps_commit.load(Ordering::Relaxed));
         if may_lose {
             let time_max = if awaits_holder { LOCK_WAIT_MAX } else { HOLD_MAX };
-            let has_ended = self.sees(time_max, |seen| seen.applying.is_none() || seen.commits > commits).await;
+            let has_ended = self
+                .wait_for_progress(time_max, |progress| progress.applying.is_none() || progress.commits > commits)
+                .await;
             if awaits_holder && !has_ended {
                 return Err(Status::Lost);
             }
@@ -304,9 +288,11 @@ impl Shared {
     /// it.
     async fn answer_former(&self, question: Bytes, owner: &Owner) -> Option<Bytes> {
         let Question { transaction, step, commits, check } = Question::decode(question).ok()?;
-        let has_caught_up = |seen: &Seen| seen.begun >= transaction && seen.commits >= commits && seen.checks >= check;
-        self.sees(STATEMENT_TIME_MAX, has_caught_up).await.then_some(())?;
-        if let Some(&verdict) = lock(&self.verdicts).get(&check) {
+        let has_caught_up = |progress: &Progress| {
+            progress.begun >= transaction && progress.commits >= commits && progress.checks >= check
+        };
+        self.wait_for_progress(STATEMENT_TIME_MAX, has_caught_up).await.then_some(())?;
+        if let Some(verdict) = self.runs.verdicts.get(check) {
             return Some(Outcome::of(verdict).encode_to_vec().into());
         }
         let answer = self.speculate_former(transaction, owner, &step?).await.unwrap_or_else(messages::Answer::from);
@@ -320,7 +306,7 @@ impl Shared {
         step: &messages::Step,
     ) -> Result<messages::Answer, Failure> {
         let gone = |_| Failure::from(Report::retry("the transaction was too old, or in the way of another"));
-        let dialect = if self.runs.seen.borrow().is_current { Dialect::WithoutHints } else { Dialect::Former };
+        let dialect = if self.runs.progress.borrow().is_current { Dialect::WithoutHints } else { Dialect::Former };
         let statement = former::rules::inspect(&step.sql)?;
         let (writes, step) = (former::writes(step, &statement), former::step(step, &statement, dialect));
         let is_first = self.runs.begins(transaction, owner).map_err(gone)?;
@@ -391,7 +377,7 @@ mod tests {
     async fn a_master_gives_no_sign_of_life_while_its_postgresql_is_silent() {
         let is_silent = Arc::new(AtomicBool::new(true));
         let master = Master::new(PathBuf::new(), Arc::clone(&is_silent));
-        master.runs().seen.send_modify(|seen| seen.is_current = true);
+        master.runs().progress.send_modify(|progress| progress.is_current = true);
         let owner = Owner::default();
         let mut ping = std::pin::pin!(master.0.reply(Request::default(), &owner));
         assert!(ping.as_mut().now_or_never().is_none());

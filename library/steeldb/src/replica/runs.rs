@@ -16,6 +16,7 @@ use super::budget::{Budget, Charge};
 use super::catalog::Catalog;
 use super::register::{Open, Owner, Register};
 use super::run::{Beginning, Dialect, Run};
+use super::verdicts::Verdicts;
 use crate::limits::SCRIPT_BYTES_MAX;
 use crate::postgres::{Connection, DATABASE, Ended, FORMER_DATABASE, Role};
 use crate::protocol::{Report, Session, Status};
@@ -28,14 +29,15 @@ const CHECKS_SPARED_FOR: Duration = Duration::from_secs(2);
 
 pub struct Runs {
     socket: PathBuf,
-    pub seen: watch::Sender<Seen>,
+    pub progress: watch::Sender<Progress>,
     pub budget: Budget,
+    pub verdicts: Verdicts,
     state: Mutex<State>,
 }
 
 /// How far this replica has executed the ordered operations: the counts of opened, committed and checked transactions.
 #[derive(Default)]
-pub struct Seen {
+pub struct Progress {
     pub begun: u64,
     pub commits: u64,
     pub checks: u64,
@@ -121,7 +123,13 @@ impl State {
 
 impl Runs {
     pub fn new(socket: PathBuf) -> Self {
-        Self { socket, seen: watch::Sender::default(), budget: Budget::default(), state: Mutex::default() }
+        Self {
+            socket,
+            progress: watch::Sender::default(),
+            budget: Budget::default(),
+            verdicts: Verdicts::default(),
+            state: Mutex::default(),
+        }
     }
 
     pub fn socket(&self) -> &Path {
@@ -147,7 +155,7 @@ impl Runs {
 
     /// Forgets all transactions and idle connections, because the database is replaced.
     pub fn clear(&self, is_current: bool) {
-        self.seen.send_replace(Seen { is_current, ..Seen::default() });
+        self.progress.send_replace(Progress { is_current, ..Progress::default() });
         std::mem::take(&mut *self.state()).slots.values_mut().for_each(|slot| drop(slot.evict()));
     }
 
@@ -155,14 +163,15 @@ impl Runs {
     /// requests that wait for them.
     pub fn announce(&self, register: &Register) {
         let Register { begun, commits, checks, .. } = *register;
-        self.seen
-            .send_modify(|seen| *seen = Seen { begun, commits, checks, is_current: seen.is_current, applying: None });
+        self.progress.send_modify(|progress| {
+            *progress = Progress { begun, commits, checks, is_current: progress.is_current, applying: None }
+        });
     }
 
     /// Announces that a commit is about to be applied. Before a change of the schema, also rolls back all unordered
     /// transactions.
     pub async fn preempt(&self, applying: Applying) {
-        self.seen.send_modify(|seen| seen.applying = Some(applying));
+        self.progress.send_modify(|progress| progress.applying = Some(applying));
         let mut evicted = Vec::new();
         {
             let mut state = self.state();
@@ -281,7 +290,7 @@ impl Runs {
     pub fn take(&self, transaction: u64, owner: &Owner, rank: Rank) -> Result<(Arc<Turn>, Option<Box<Run>>), Status> {
         let mut state = self.state();
         let slot = state.slot(transaction, owner)?;
-        let applying = self.seen.borrow().applying;
+        let applying = self.progress.borrow().applying;
         if applying == Some(Applying::Schema) {
             return Err(Status::Lost);
         }
@@ -342,7 +351,7 @@ impl Runs {
         // Reuse the connection only if it is to the database in use. That of release 0.2.0 is dropped at the
         // conversion.
         let is_former = run.is_former();
-        if let Some(connection) = run.roll_back().await.filter(|_| self.seen.borrow().is_current != is_former) {
+        if let Some(connection) = run.roll_back().await.filter(|_| self.progress.borrow().is_current != is_former) {
             self.state().idle.push(connection);
         }
     }

@@ -5,14 +5,12 @@ use std::sync::Arc;
 
 use anyhow::Result;
 
-use super::master::Master;
 use super::precedence::Precedence;
 use super::register::{Open, Register};
 use super::runs::Runs;
 use crate::postgres::{Connection, Role};
 
 pub struct Transactions {
-    pub master: Master,
     pub runs: Arc<Runs>,
     pub precedence: Precedence,
     database: &'static str,
@@ -27,11 +25,11 @@ pub struct Transactions {
 
 impl Transactions {
     /// Starts without any transactions, and rolls back all that the replica was running.
-    pub fn new(master: &Master, database: &'static str) -> Self {
-        let runs = Arc::clone(master.runs());
+    pub fn new(runs: &Arc<Runs>, database: &'static str) -> Self {
+        let runs = Arc::clone(runs);
         runs.clear(database == crate::postgres::DATABASE);
         let (precedence, (snapshots, holders, released)) = (Precedence::new(Arc::clone(&runs)), Default::default());
-        Self { master: master.clone(), runs, precedence, database, snapshots, holders, released }
+        Self { runs, precedence, database, snapshots, holders, released }
     }
 
     /// Prepares to run the statements of a transaction. `is_present` says that the database is at the transaction's

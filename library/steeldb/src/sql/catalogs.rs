@@ -1,6 +1,7 @@
 //! Tells queries of the catalogs from those of an application, whose own names may begin with `pg_` too.
 
-use super::{Class, Token, Tokens, outer_tokens};
+use super::tokens::{Class, Token, Tokens};
+use super::words::outer_tokens;
 
 /// The tables and views of `pg_catalog` in PostgreSQL 15, without their `pg_`. Those of statistics are left out.
 const RELATIONS: &str = "\

@@ -1,7 +1,8 @@
 //! Finds NOWAIT and SKIP LOCKED. Those clauses would see the locks of unordered transactions, which exist only at the
 //! replica that runs them.
 
-use super::{Class, Token, Tokens, first_words, object};
+use super::tokens::{Class, Token, Tokens};
+use super::words::{first_words, object};
 
 /// Whether the statement is a DO, or creates a function, whose body has NOWAIT or SKIP LOCKED.
 ///

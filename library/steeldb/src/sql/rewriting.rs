@@ -6,7 +6,7 @@ use std::collections::{HashMap, HashSet};
 
 use super::edits::{Edits, edited};
 use super::shapes::Shapes;
-use super::{Class, Kind, Scope, Token, Tokens, kind, literal};
+use super::tokens::{Class, Token, Tokens, literal};
 
 /// The tables, sequences and aggregates that names in a statement may mean. A table is also listed with its schema only
 /// if other tables of the same name have different keys.
@@ -190,30 +190,10 @@ fn clock(token: Token, previous: Option<Token>) -> Option<&'static str> {
     CLOCKS.iter().find(|(keyword, _)| is_keyword && token.is(keyword)).map(|(_, kind)| *kind)
 }
 
-impl Scope {
-    /// The text that is committed for a statement of this scope.
-    pub fn committed(self, sql: &str) -> String {
-        if self != Self::TableAs {
-            return sql.to_owned();
-        }
-        let tokens: Vec<Token> = Tokens::new(sql).filter(|token| !token.is(";")).collect();
-        let kept = match &tokens[..] {
-            [kept @ .., with, no, data] if with.is("with") && no.is("no") && data.is("data") => kept,
-            [kept @ .., with, data] if with.is("with") && data.is("data") => kept,
-            all => all,
-        };
-        format!("{} WITH NO DATA", &sql[..kept.last().map_or(0, Token::end)])
-    }
-
-    /// The scope of a statement that is committed as its text. `None` for any other statement.
-    pub fn of(sql: &str) -> Option<Self> {
-        if let Ok(Kind::Replicated(scope)) = kind(sql) { Some(scope) } else { None }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::sql::{Scope, kind};
 
     #[test]
     fn only_keywords_of_the_clock_and_sequences_are_replaced() {

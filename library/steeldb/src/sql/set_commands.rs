@@ -5,7 +5,8 @@
 
 use std::collections::BTreeSet;
 
-use super::{Class, Token, Tokens, setting};
+use super::tokens::{Class, Token, Tokens};
+use super::words::setting;
 
 #[derive(Clone, Default)]
 pub struct SetCommands {

@@ -9,7 +9,7 @@ use quick_cache::Weighter;
 use quick_cache::sync::Cache;
 
 use super::edits::{Edits, edited};
-use super::{Token, Tokens};
+use super::tokens::{Token, Tokens};
 
 const BYTES_MAX: u64 = 16 << 20;
 

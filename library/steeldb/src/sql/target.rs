@@ -4,7 +4,7 @@ use std::hash::{DefaultHasher, Hasher};
 
 use bytes::Buf;
 
-use super::{Token, Tokens};
+use super::tokens::{Token, Tokens};
 use crate::messages::Step;
 
 /// A hash of the table and the conditions of an UPDATE, a DELETE or a SELECT FOR UPDATE, in any order of the conditions.

@@ -9,12 +9,13 @@ use postgresql_cst_parser::ResolvedNode as Node;
 use postgresql_cst_parser::syntax_kind::SyntaxKind as Syntax;
 
 use super::edits::edited;
+use super::parser::{fits_parser, parse};
 use super::rewriting::{Names, SortColumns};
 use super::shapes::Additions;
+use super::tokens::{Token, Tokens};
 use super::tree::{
     child, elements, end, has, has_source, is_own_aggregate, last_name, part, qualifier, select_of, text,
 };
-use super::{Token, Tokens, fits_parser, parse};
 
 /// Aggregates and window functions that depend on the order of their input, and not on which rows are peers.
 const AGGREGATES: [&str; 7] =
@@ -303,7 +304,7 @@ fn is_built_in(name: &Node) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sql::TOKENS_MAX;
+    use crate::sql::parser::TOKENS_MAX;
 
     /// In each case, the expected addition stands between `<` and `>`.
     #[test]

@@ -155,3 +155,8 @@ impl<'a> Iterator for Tokens<'a> {
 fn is_letter_or_digit(byte: u8) -> bool {
     matches!(byte, b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'_' | 0x80..)
 }
+
+/// The text as an SQL string literal.
+pub fn literal(text: &str) -> String {
+    format!("E'{}'", text.replace('\0', "").replace('\\', "\\\\").replace('\'', "''"))
+}

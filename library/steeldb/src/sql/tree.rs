@@ -3,7 +3,7 @@
 use postgresql_cst_parser::ResolvedNode as Node;
 use postgresql_cst_parser::syntax_kind::SyntaxKind as Syntax;
 
-use super::Tokens;
+use super::tokens::Tokens;
 
 pub fn child(node: &Node, kind: Syntax) -> Option<&Node> {
     part(node, &[kind])

@@ -66,7 +66,7 @@ fn busy(question: Question, version: u64) -> (u64, Option<Bytes>) {
 }
 
 const AHEAD: Conduct = |question, now| busy(question, now + 7);
-const WANTED: Wanted = Wanted { from: 0, needed: 0, position: (0, InstanceId(0)), breaks: 0, stalls: 0 };
+const WANTED: DownloadGoal = DownloadGoal { from: 0, needed: 0, position: (0, InstanceId(0)), breaks: 0, stalls: 0 };
 
 /// Whether the copy is one that both [`AHEAD`] and [`busy`] have opened.
 async fn is_copy_shared(others: [Conduct; 3]) -> bool {
@@ -105,7 +105,7 @@ fn taking(seconds: u64, question: Question) -> (u64, Option<Bytes>) {
 async fn is_downloaded(stalls: u32, needed: Conduct) -> bool {
     let mut sources = sources_of([|question, _| taking(0, question), |_, _| (0, None), needed]);
     let (parts, _unread) = mpsc::channel(32);
-    timeout(PAUSED_DEADLINE, sources.download(Wanted { stalls, ..WANTED }, &parts)).await.unwrap().is_some()
+    timeout(PAUSED_DEADLINE, sources.download(DownloadGoal { stalls, ..WANTED }, &parts)).await.unwrap().is_some()
 }
 
 #[tokio::test(start_paused = true)]

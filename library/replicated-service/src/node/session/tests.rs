@@ -21,8 +21,9 @@ use tokio::time::{sleep, timeout};
 
 use crate::key::SecretKey;
 use crate::link::{Link, frame};
+use crate::node::Node;
 use crate::node::execution::Job;
-use crate::node::{Node, NodeConfig};
+use crate::node_config::NodeConfig;
 
 /// A service whose snapshots and fills wait while the test holds the lock.
 struct Gated(Arc<Mutex<()>>);

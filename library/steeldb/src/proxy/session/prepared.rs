@@ -9,21 +9,14 @@ use bytes::{Bytes, BytesMut};
 use prost::Message;
 use tokio::io::{AsyncRead, AsyncWrite};
 
-use super::portals::{Portal, Unfetched};
-use super::{Session, check_held, no_statement, put_tag, text};
+use super::{Prepared, Session, check_held, no_statement, put_tag, text};
 use crate::messages::{Mode, Step};
 use crate::protocol::{Answer, Report};
+use crate::proxy::portals::{Portal, Unfetched};
 use crate::sql;
 use crate::wire::{self, Frame};
 
 const BIND_COMPLETE: &[u8] = b"2\0\0\0\x04";
-
-#[derive(Clone)]
-pub(super) struct Prepared {
-    step: Step,
-    /// The columns that the application was last told of.
-    told: Option<Bytes>,
-}
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
     /// Handles a Parse message. Errors in the statement show only when it is described or run. A driver that blames
@@ -133,6 +126,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
         let kept = self.output.strip_suffix(BIND_COMPLETE).map_or(self.output.len(), <[u8]>::len);
         self.output.truncate(kept);
         Report::unsupported("cached plan must not change result type").with_routine("RevalidateCachedQuery")
+    }
+
+    fn check_portals(&self) -> Result<(), Report> {
+        check_held(self.portals.iter().map(|(name, portal)| name.len() + portal.bytes() + 256).sum(), "portals")
     }
 
     fn statement(&self, name: &str) -> Result<Prepared, Report> {

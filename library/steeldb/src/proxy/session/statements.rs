@@ -11,8 +11,8 @@ use crate::messages::{self, Mode};
 use crate::protocol::{Answer, Report, Step};
 use crate::proxy::advisory::{self, Call};
 use crate::proxy::cursors;
+use crate::proxy::idempotent_block::{self, IdempotentBlock};
 use crate::proxy::local::{self, Local, Modes};
-use crate::proxy::tolerant::{self, Tolerant};
 use crate::sql::{self, Kind, Tokens, literal};
 use crate::wire::{self, Frame};
 
@@ -98,8 +98,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
                 return Err(Report::new("25P01", "LOCK TABLE can only be used in transaction blocks"));
             }
             ["do", _] if is_run => {
-                if let Some(block) = tolerant::parse(&statement.sql) {
-                    return self.run_tolerant(block).await.map(|()| Answer::tagged("DO"));
+                if let Some(block) = idempotent_block::parse(&statement.sql) {
+                    return self.run_idempotent_block(block).await.map(|()| Answer::tagged("DO"));
                 }
             }
             [verb @ ("release" | "rollback"), _] if is_run => {
@@ -123,7 +123,19 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
         self.send(statement).await
     }
 
-    async fn run_tolerant(&mut self, Tolerant { statements, tolerated }: Tolerant) -> Result<(), Report> {
+    /// Updates the modes, cursors and portals after a RELEASE or a ROLLBACK TO.
+    fn on_savepoints(&mut self, is_rollback: bool) {
+        let left = self.block.savepoints();
+        self.block.on_savepoints(is_rollback);
+        self.cursors.on_savepoints(left, is_rollback);
+        self.portals.retain(|_, portal| !is_rollback || portal.savepoints < left);
+        self.portals.values_mut().for_each(|portal| portal.savepoints = portal.savepoints.min(left));
+    }
+
+    async fn run_idempotent_block(
+        &mut self,
+        IdempotentBlock { statements, tolerated }: IdempotentBlock,
+    ) -> Result<(), Report> {
         self.send(messages::Step::run("SAVEPOINT steeldb_block")).await?;
         for sql in statements {
             match self.send(messages::Step::run(&sql)).await {

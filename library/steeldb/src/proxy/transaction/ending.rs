@@ -17,8 +17,8 @@ use crate::messages::{Outcome, Verdict};
 use crate::protocol::{
     Action, Endorsement, LockRefusal, Part, Reply, Report, Request, RequestKind, Session, Status, Step,
 };
-use crate::proxy::ballot::{Ballot, Finding};
 use crate::proxy::order::LINGER;
+use crate::proxy::vote_count::{VoteCount, VoteFailure};
 use crate::sql::{self, Scope};
 
 /// The request to confirm a transaction first goes to as few replicas as needed. It goes to all when those take this
@@ -50,7 +50,7 @@ impl Transaction {
             return error.map_or(Ok(session), Err);
         }
         let locks = self.locks.iter().map(|(&lock, &since)| HeldLock { lock, since }).collect();
-        let effects = Effects { unchanged, locks, ..self.download((effects, bytes), sources).await? };
+        let effects = Effects { unchanged, locks, ..self.download(effects, bytes, sources).await? };
         let mut effects = Bytes::from(effects.encode_to_vec());
         let (transaction, order) = (self.begun.transaction, self.group.order.clone());
         let outcome = loop {
@@ -134,11 +134,11 @@ impl Transaction {
     }
 
     async fn check(&mut self, kind: RequestKind) -> Result<Agreed, Report> {
-        let finding = match self.vote(kind).await {
+        let failure = match self.vote(kind).await {
             Ok(agreed) => return Ok(agreed),
-            Err(finding) => finding,
+            Err(failure) => failure,
         };
-        let Finding::Differs { step, is_against_master } = finding else {
+        let VoteFailure::Differs { step, is_against_master } = failure else {
             let why = "too few replicas confirm the transaction: a concurrent one has come between, or they are down";
             return Err(self.count(Report::retry(why)).await);
         };
@@ -157,12 +157,12 @@ impl Transaction {
         })
     }
 
-    async fn vote(&self, kind: RequestKind) -> Result<Agreed, Finding> {
+    async fn vote(&self, kind: RequestKind) -> Result<Agreed, VoteFailure> {
         let (membership, began, script) =
             (self.group.order.client.membership(), Instant::now(), self.script_of(0, &self.script));
         let (view, id) = (membership.view(), |replica: ReplicaId| membership.members()[replica.index()].id);
-        let mut ballot =
-            Ballot::new(view, &self.fingerprints, view.replicas().find(|replica| id(*replica) == self.master));
+        let mut vote_count =
+            VoteCount::new(view, &self.fingerprints, view.replicas().find(|replica| id(*replica) == self.master));
         let mut unasked: Vec<ReplicaId> = view.replicas().collect();
         unasked.rotate_left(self.begun.transaction as usize % membership.members().len());
         unasked.sort_by_key(|replica| {
@@ -187,7 +187,7 @@ impl Transaction {
                 reply = replies.next() => {
                     let Some((replica, reply)) = reply else { break };
                     awaited.retain(|other| *other != replica);
-                    asks_all |= !ballot.add(replica, reply) || awaited.is_empty();
+                    asks_all |= !vote_count.add(replica, reply) || awaited.is_empty();
                 }
                 () = sleep_until(began + LATE_AFTER + 2 * self.busy), if !asks_all => {
                     awaited.iter().for_each(|replica| self.group.records().on_late(id(*replica), Instant::now().into_std()));
@@ -195,18 +195,18 @@ impl Transaction {
                 }
                 () = sleep_until(deadline) => break,
             }
-            if let Some(votes) = ballot.agreed() {
+            if let Some(votes) = vote_count.agreed() {
                 let sources = votes.iter().map(|(replica, reply)| (id(*replica), reply.effects.clone())).collect();
-                return Ok((ballot.endorsement(&votes), sources));
+                return Ok((vote_count.endorsement(&votes), sources));
             }
             // Enough replicas have replied that the rest may be faulty and never answer. Shorten the deadline, but
             // still give the rest the time to run the statements, because a replica that cannot run them replies at
             // once.
-            if view.is_all_correct(ballot.heard()) {
+            if view.is_all_correct(vote_count.heard()) {
                 deadline = deadline.min(Instant::now() + began.elapsed().max(self.group.order.timeout + self.busy));
             }
         }
-        Err(ballot.finding(|step, commits| {
+        Err(vote_count.failure(|step, commits| {
             // The answer to a change of the schema may rightly differ between correct replicas: a new index also covers
             // deleted rows, which each replica vacuums at its own time.
             let changes_schema = |step: &Step| Scope::of(&step.statement.sql) == Some(Scope::Schema);
@@ -236,8 +236,13 @@ impl Transaction {
     }
 
     /// Downloads the transaction's changes with this digest and length, from the first of `sources` that has them.
-    async fn download(&mut self, digest: (Bytes, u64), mut sources: Vec<(u32, Bytes)>) -> Result<Effects, Report> {
-        let bytes_max = 2 * digest.1 as usize;
+    async fn download(
+        &mut self,
+        digest: Bytes,
+        length: u64,
+        mut sources: Vec<(u32, Bytes)>,
+    ) -> Result<Effects, Report> {
+        let bytes_max = 2 * length as usize;
         sources.sort_by_key(|(_, first)| first.is_empty());
         for (member, first) in sources {
             let mut has_more = first.len() % PART_BYTES == 0;
@@ -251,7 +256,7 @@ impl Transaction {
             }
             if bytes.len() <= bytes_max
                 && let Ok(effects) = Effects::decode(bytes.freeze())
-                && effects.digest() == digest
+                && effects.digest() == (digest.clone(), length)
             {
                 return Ok(effects);
             }

@@ -2,6 +2,7 @@
 //! of statements.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use bytes::Bytes;
@@ -18,10 +19,9 @@ use crate::messages::{Action, Finish, Mode, Operation, Outcome, Verdict};
 use crate::postgres::{Connection, FORMER_DATABASE, Role, create_database};
 use crate::protocol::{Report, Session};
 use crate::replica::database::Database;
-use crate::replica::master::Master;
 use crate::replica::register::{Open, Register, micros, owner};
 use crate::replica::run::{Beginning, Dialect, Run};
-use crate::replica::runs::Rank;
+use crate::replica::runs::{Rank, Runs};
 use crate::replica::transactions::Transactions;
 use crate::sql::{self, Scope};
 
@@ -127,7 +127,7 @@ impl Engine {
         self.close(finish.transaction).await?;
         if !script.is_kept {
             self.register.checks += 1;
-            self.transactions.master.remember(self.register.checks, verdict);
+            self.transactions.runs.verdicts.remember(self.register.checks, verdict);
             return Ok(Outcome { check: self.register.checks, ..Outcome::of(Verdict::Checked) });
         }
         if outcome.verdict() != Verdict::Done {
@@ -197,10 +197,10 @@ impl Engine {
         Ok(())
     }
 
-    pub async fn rebuild(master: &Master, mut pages: Vec<Bytes>) -> Result<Self> {
+    pub async fn rebuild(runs: &Arc<Runs>, mut pages: Vec<Bytes>) -> Result<Self> {
         let history = History::from_pages(pages.split_off(pages.len().min(1)));
         let Header { register, base_bytes } = Header::decode(pages.pop().unwrap_or_default())?;
-        let transactions = Transactions::new(master, FORMER_DATABASE);
+        let transactions = Transactions::new(runs, FORMER_DATABASE);
         let socket = transactions.runs.socket();
         create_database(
             &mut Connection::open(socket, Role::Owner, "postgres").await?,

@@ -14,7 +14,7 @@ const UNORDERED: &str = "its tables have commits that the group has not ordered.
 
 /// Why a replica's tables do not fit the history of its group.
 #[derive(Debug)]
-pub enum Unfit {
+pub enum TableMismatch {
     Behind,
     Ahead,
     Foreign,
@@ -28,14 +28,14 @@ pub enum Unfit {
     OtherRows(String),
 }
 
-impl Unfit {
+impl TableMismatch {
     /// Whether these tables may hold the only copy of some commits.
     pub const fn has_other_commits(&self) -> bool {
         matches!(self, Self::Foreign | Self::OtherCommits | Self::Unordered)
     }
 }
 
-impl fmt::Display for Unfit {
+impl fmt::Display for TableMismatch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Behind => f.write_str("the database is behind the checkpoint"),
@@ -54,7 +54,7 @@ impl fmt::Display for Unfit {
     }
 }
 
-impl std::error::Error for Unfit {}
+impl std::error::Error for TableMismatch {}
 
 /// What a replica has found out about its tables. Clones share the findings.
 #[derive(Clone, Default)]
@@ -65,7 +65,7 @@ pub struct Diagnosis {
 
 impl Diagnosis {
     pub fn note(&self, error: &anyhow::Error) {
-        let is_unfit = error.downcast_ref::<Unfit>().is_some_and(|it| !matches!(it, Unfit::Unordered));
+        let is_unfit = error.downcast_ref::<TableMismatch>().is_some_and(|it| !matches!(it, TableMismatch::Unordered));
         let is_damaged = error.downcast_ref::<Report>().is_some_and(Report::is_damage);
         self.needs_copy.fetch_or(is_unfit || is_damaged, Ordering::SeqCst);
     }
@@ -107,12 +107,12 @@ mod tests {
     #[test]
     fn unfit_tables_are_known_by_the_type_of_the_error_and_not_by_its_text() {
         for (error, is_unfit) in [
-            (anyhow!(Unfit::Behind.to_string()), false),
-            (anyhow!(Unfit::Behind).context("cannot restore"), true),
-            (anyhow!(Unfit::Unordered), false),
+            (anyhow!(TableMismatch::Behind.to_string()), false),
+            (anyhow!(TableMismatch::Behind).context("cannot restore"), true),
+            (anyhow!(TableMismatch::Unordered), false),
             (anyhow!(Report::new("57P01", "terminating connection")), false),
             (anyhow!(Report::new("XX001", "invalid page")).context("cannot write"), true),
-            (anyhow!("no entry").context(Unfit::Foreign), true),
+            (anyhow!("no entry").context(TableMismatch::Foreign), true),
         ] {
             let diagnosis = Diagnosis::default();
             diagnosis.note(&error);

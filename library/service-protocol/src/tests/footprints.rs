@@ -6,7 +6,7 @@ use mod_smart::{Client, InstanceId, ReplicaId, Voters};
 
 use super::server::request;
 use super::{Key, membership, text};
-use crate::checkpoints::trail::{FOOTPRINTS_MAX, Footprint, RecentFootprints, differs_from_group};
+use crate::checkpoints::footprints::{FOOTPRINTS_MAX, Footprint, RecentFootprints, differs_from_group};
 use crate::command::Reading;
 use crate::membership::Membership;
 use crate::server::{Messages, Server};

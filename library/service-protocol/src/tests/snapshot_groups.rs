@@ -3,15 +3,15 @@
 use mod_smart::{Digest, InstanceId};
 
 use super::membership;
-use crate::checkpoints::camps::{SnapshotGroups, encode};
+use crate::checkpoints::snapshot_groups::{SnapshotGroups, encode};
 
 /// What is shown and whether it is a split, if each member has these checkpoints with these states.
 fn verdict(members: [&[(u64, u8)]; 4]) -> (String, bool) {
     let checkpoint = |&(instance, state): &(u64, u8)| (InstanceId(instance), Digest([state; 32]));
     let answers = members.map(|it| Some(encode(&it.iter().map(checkpoint).collect::<Vec<_>>())));
     let membership = membership();
-    let camps = SnapshotGroups::of(&membership, &answers);
-    (camps.to_string(), camps.is_split())
+    let groups = SnapshotGroups::of(&membership, &answers);
+    (groups.to_string(), groups.is_split())
 }
 
 #[test]

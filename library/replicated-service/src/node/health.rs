@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use mod_smart::Voters;
-use service_protocol::checkpoints::trail::{Footprint, differs_from_group};
+use service_protocol::checkpoints::footprints::{Footprint, differs_from_group};
 use service_protocol::identity::PublicKey;
 use service_protocol::membership::Membership;
 use tokio::time::Instant;
@@ -23,14 +23,14 @@ pub(super) const LATE: Duration = Duration::from_secs(5);
 pub(super) struct HealthReport {
     /// The number of the newest membership that the member knows.
     pub(super) membership: u64,
-    pub(super) pace: Pace,
+    pub(super) service: ServiceHealth,
     /// Whether the member's replica runs but does not vote, because it waits to be readmitted.
     pub(super) is_silent: bool,
 }
 
 /// How well a member's service keeps up with the decisions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Pace {
+pub(super) enum ServiceHealth {
     KeepsUp = 0,
     Lags = 1,
     Fills = 2,
@@ -43,17 +43,23 @@ pub(super) enum Pace {
 
 impl HealthReport {
     pub(super) fn encode(self, footprint: Option<Footprint>) -> Bytes {
-        let (flags, footprint) = ([self.pace as u8, u8::from(self.is_silent)], footprint.map(|it| it.encode()));
+        let (flags, footprint) = ([self.service as u8, u8::from(self.is_silent)], footprint.map(|it| it.encode()));
         [&self.membership.to_be_bytes()[..], &flags[..], footprint.as_deref().unwrap_or_default()].concat().into()
     }
 
     pub(super) fn decode(bytes: &[u8]) -> Option<(Self, Option<Footprint>)> {
         let (membership, rest) = bytes.split_first_chunk::<8>()?;
-        let (&[pace, silence @ 0..=1], rest) = rest.split_first_chunk::<2>()? else { return None };
+        let (&[service, silence @ 0..=1], rest) = rest.split_first_chunk::<2>()? else { return None };
         let footprint = if rest.is_empty() { None } else { Some(Footprint::decode(rest)?) };
-        let paces = [Pace::KeepsUp, Pace::Lags, Pace::Fills, Pace::Unfounded, Pace::Hangs];
-        let pace = paces.into_iter().find(|it| *it as u8 == pace)?;
-        Some((Self { membership: u64::from_be_bytes(*membership), pace, is_silent: silence == 1 }, footprint))
+        let states = [
+            ServiceHealth::KeepsUp,
+            ServiceHealth::Lags,
+            ServiceHealth::Fills,
+            ServiceHealth::Unfounded,
+            ServiceHealth::Hangs,
+        ];
+        let service = states.into_iter().find(|it| *it as u8 == service)?;
+        Some((Self { membership: u64::from_be_bytes(*membership), service, is_silent: silence == 1 }, footprint))
     }
 }
 
@@ -80,12 +86,12 @@ pub(super) struct Shortages {
 
 /// Who answers when a node dials the address that the membership gives for its own key.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Occupant {
+pub(super) enum AddressOwner {
     /// The node itself, as far as it knows. Not every network lets a node reach its own address.
     #[default]
     Itself,
     /// Another node with the same key.
-    Twin,
+    NodeWithSameKey,
     /// Nobody answers, and the last membership change has moved the member to that address.
     Nobody,
 }
@@ -99,7 +105,7 @@ struct Poll {
     began: Option<Instant>,
     /// The last health report of each other member.
     answers: BTreeMap<PublicKey, Answer>,
-    occupant: Occupant,
+    address_owner: AddressOwner,
 }
 
 #[derive(Clone, Copy)]
@@ -122,13 +128,14 @@ impl HealthReports {
         let those = |holds: fn(Option<HealthReport>) -> bool| -> Voters {
             membership.places().filter(|(_, member)| holds(health(member.key))).map(|(replica, _)| replica).collect()
         };
-        let services = !view.is_quorum(those(|said| said.is_some_and(|it| it.pace == Pace::KeepsUp)));
+        let services = !view.is_quorum(those(|said| said.is_some_and(|it| it.service == ServiceHealth::KeepsUp)));
         let voters = !view.is_quorum(those(|said| said.is_none_or(|it| !it.is_silent)));
-        let sources = !view.is_believable(those(|said| said.is_none_or(|it| it.pace != Pace::Fills)));
-        let founders = !view.is_believable(those(|said| said.is_none_or(|it| it.pace != Pace::Unfounded)));
+        let sources = !view.is_believable(those(|said| said.is_none_or(|it| it.service != ServiceHealth::Fills)));
+        let founders = !view.is_believable(those(|said| said.is_none_or(|it| it.service != ServiceHealth::Unfounded)));
         let is_answered = view.is_quorum(those(|said| said.is_some()));
         let answers = !is_answered && poll.began.is_some_and(|at| at.elapsed() > LATE);
-        let executors = is_answered && !view.is_quorum(those(|said| said.is_some_and(|it| it.pace != Pace::Hangs)));
+        let executors =
+            is_answered && !view.is_quorum(those(|said| said.is_some_and(|it| it.service != ServiceHealth::Hangs)));
         let is_alike = |key: PublicKey| if key == me { Some(true) } else { fresh(key).and_then(|it| it.is_alike) };
         let [alike, unlike] = [Some(true), Some(false)].map(|verdict| -> Voters {
             membership.places().filter(|(_, it)| is_alike(it.key) == verdict).map(|(replica, _)| replica).collect()
@@ -148,12 +155,12 @@ impl HealthReports {
         self.lock().answers.insert(member, Answer { at: Instant::now(), health, is_alike });
     }
 
-    pub(super) fn occupant(&self) -> Occupant {
-        self.lock().occupant
+    pub(super) fn address_owner(&self) -> AddressOwner {
+        self.lock().address_owner
     }
 
-    pub(super) fn note_occupant(&self, occupant: Occupant) {
-        self.lock().occupant = occupant;
+    pub(super) fn note_address_owner(&self, address_owner: AddressOwner) {
+        self.lock().address_owner = address_owner;
     }
 
     pub(super) fn forget(&self, member: PublicKey) {
@@ -176,22 +183,22 @@ mod tests {
     use super::*;
     use crate::key::SecretKey;
 
-    const WELL: HealthReport = HealthReport { membership: 0, pace: Pace::KeepsUp, is_silent: false };
-    const FILLING: HealthReport = HealthReport { pace: Pace::Fills, ..WELL };
+    const WELL: HealthReport = HealthReport { membership: 0, service: ServiceHealth::KeepsUp, is_silent: false };
+    const FILLING: HealthReport = HealthReport { service: ServiceHealth::Fills, ..WELL };
 
     /// The shortages that a healthy member of four finds, `age` after it got these answers.
     async fn shortages(answers: &[HealthReport], age: Duration) -> Shortages {
         let keys: Vec<_> = (0..4).map(|_| SecretKey::generate().unwrap().public()).collect();
-        let (mut builder, census) = (Membership::builder("test"), HealthReports::default());
+        let (mut builder, health_reports) = (Membership::builder("test"), HealthReports::default());
         for (id, key) in (1..).zip(&keys) {
             builder = builder.member(id, format!("127.0.0.1:{id}"), *key);
         }
-        census.begin();
+        health_reports.begin();
         for (key, answer) in keys[1..].iter().zip(answers) {
-            census.note(*key, HealthReport::decode(&answer.encode(None)).unwrap().0, None);
+            health_reports.note(*key, HealthReport::decode(&answer.encode(None)).unwrap().0, None);
         }
         tokio::time::advance(age).await;
-        census.shortages(&builder.build().unwrap(), keys[0], WELL)
+        health_reports.shortages(&builder.build().unwrap(), keys[0], WELL)
     }
 
     #[tokio::test(start_paused = true)]
@@ -202,7 +209,7 @@ mod tests {
             (vec![WELL, WELL], LATE + Duration::from_millis(1), true),
             (vec![WELL], LATE, true),
             (vec![FILLING; 3], LATE, true),
-            (vec![WELL, HealthReport { pace: Pace::Lags, ..WELL }], LATE, true),
+            (vec![WELL, HealthReport { service: ServiceHealth::Lags, ..WELL }], LATE, true),
             (vec![WELL, HealthReport { membership: 1, ..WELL }], LATE, true),
         ] {
             assert_eq!(shortages(&answers, age).await.services, is_short, "{answers:?} after {age:?}");
@@ -217,7 +224,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn services_that_hang_are_blamed_only_if_a_quorum_answers_and_needs_them() {
-        let [hangs, lags] = [Pace::Hangs, Pace::Lags].map(|pace| HealthReport { pace, ..WELL });
+        let [hangs, lags] = [ServiceHealth::Hangs, ServiceHealth::Lags].map(|service| HealthReport { service, ..WELL });
         for (answers, is_short) in [
             (vec![lags, hangs, hangs], true),
             (vec![lags, hangs], true),
@@ -230,7 +237,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn two_of_four_members_suffice_to_give_the_founding_state() {
-        let unfounded = HealthReport { pace: Pace::Unfounded, ..WELL };
+        let unfounded = HealthReport { service: ServiceHealth::Unfounded, ..WELL };
         assert!(!shortages(&[unfounded; 2], Duration::ZERO).await.founders);
         assert!(shortages(&[unfounded; 3], Duration::ZERO).await.founders);
     }

@@ -9,7 +9,7 @@
 use crate::sql::{self, Scope, Token, Tokens};
 
 #[derive(Debug, PartialEq, Eq)]
-pub struct Tolerant {
+pub struct IdempotentBlock {
     pub statements: Vec<String>,
     /// The SQLSTATEs that roll all the statements back without failing the block.
     pub tolerated: Vec<&'static str>,
@@ -32,7 +32,7 @@ const CONDITIONS: [(&str, &str); 10] = [
 ];
 
 /// Parses a DO block of the form that this module describes. `None` for any other DO.
-pub fn parse(sql: &str) -> Option<Tolerant> {
+pub fn parse(sql: &str) -> Option<IdempotentBlock> {
     let is_plain = |token: &Token| token.is_any(&["do", "language", "plpgsql", "'plpgsql'", ";"]);
     let [body] = Tokens::new(sql).filter(|token| !is_plain(token)).take(2).collect::<Vec<_>>()[..] else { return None };
     let body = body.string().filter(|_| !body.text.starts_with(['e', 'E']))?;
@@ -55,7 +55,7 @@ pub fn parse(sql: &str) -> Option<Tolerant> {
         }
     }
     let statements: Vec<String> = statements.iter().map(|it| (*it).to_owned()).collect();
-    (!statements.is_empty()).then_some(Tolerant { statements, tolerated })
+    (!statements.is_empty()).then_some(IdempotentBlock { statements, tolerated })
 }
 
 #[cfg(test)]
@@ -70,7 +70,7 @@ mod tests {
             parse(&format!(
                 "DO LANGUAGE plpgsql 'BEGIN CREATE TYPE t AS ENUM (''a;''); DROP TABLE u; {handlers} END;';"
             )),
-            Some(Tolerant { statements, tolerated: vec!["42710", "42P07", "42P01"] })
+            Some(IdempotentBlock { statements, tolerated: vec!["42710", "42P07", "42P01"] })
         );
         for body in [
             "BEGIN END",

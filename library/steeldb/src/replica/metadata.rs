@@ -1,4 +1,4 @@
-//! The replicated state in memory, and its pages in a checkpoint. The tables are on disk. Does no I/O.
+//! The state that is replicated in memory beside the tables on disk, and its pages in a checkpoint. Does no I/O.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 
@@ -16,7 +16,7 @@ use crate::messages::{Outcome, Verdict};
 use crate::protocol::{Holding, LockRefusal, marked, unmarked};
 
 #[derive(Default)]
-pub struct Books {
+pub struct Metadata {
     pub register: Register,
     /// The position of the last ordered operation that has an entry in the database's commit log. `stamp` is that
     /// entry's [chained hash](Entry::stamp).
@@ -57,7 +57,7 @@ struct Header {
     holders: Holders,
 }
 
-impl Books {
+impl Metadata {
     /// The state of a group that has just been converted from release 0.2.0. `entry` is the first entry of its log.
     pub fn after(register: Register, entry: Entry) -> Self {
         Self { register, stored: entry.position, stamp: entry.stamp.clone(), history: entry.stamp, ..Self::default() }
@@ -69,17 +69,17 @@ impl Books {
         let Header { register, stored, stamp, last_time_us, forgotten, recent, staged, history, holders } =
             Header::decode(first)?;
         let certifier = Certifier { forgotten, ..Certifier::default() };
-        let mut books =
+        let mut metadata =
             Self { register, stored, stamp, history, last_time_us, certifier, holders, staged: BTreeMap::new() };
-        recent.into_iter().for_each(|recent| books.certifier.record(recent.commits, recent.keys));
+        recent.into_iter().for_each(|recent| metadata.certifier.record(recent.commits, recent.keys));
         for (place, transaction) in (1..).zip(staged) {
-            books
+            metadata
                 .staged
                 .entry(transaction)
                 .or_default()
                 .push(state.pages().get(place).context("a page is missing")?.clone());
         }
-        Ok(Some(books))
+        Ok(Some(metadata))
     }
 
     pub fn state(&self) -> State {
@@ -241,15 +241,15 @@ mod tests {
 
     #[test]
     fn only_a_common_key_with_a_later_commit_conflicts_also_after_a_restore() {
-        let mut books = Books::default();
-        books.certifier.record(1, vec![10, 11]);
-        books.certifier.record(2, vec![11]);
-        assert!(books.stage(7, "first ".into()));
-        for mut books in [Books::read(&books.state()).unwrap().unwrap(), books] {
+        let mut metadata = Metadata::default();
+        metadata.certifier.record(1, vec![10, 11]);
+        metadata.certifier.record(2, vec![11]);
+        assert!(metadata.stage(7, "first ".into()));
+        for mut metadata in [Metadata::read(&metadata.state()).unwrap().unwrap(), metadata] {
             let verdicts = [(0, 10), (1, 10), (1, 11), (2, 11), (0, 12)]
-                .map(|(snapshot, key)| books.certifier.admits(snapshot, &[key]));
+                .map(|(snapshot, key)| metadata.certifier.admits(snapshot, &[key]));
             assert_eq!(verdicts, [false, true, false, true, true]);
-            assert_eq!(books.unstage(7, "last".into()), "first last");
+            assert_eq!(metadata.unstage(7, "last".into()), "first last");
         }
     }
 
@@ -269,14 +269,14 @@ mod tests {
     #[test]
     fn a_stamp_shows_that_an_earlier_entry_is_missing() {
         let stamp_after = |stored: [bool; 3]| {
-            let (mut books, mut circumstances) = (Books::default(), Circumstances::new(1));
+            let (mut metadata, mut circumstances) = (Metadata::default(), Circumstances::new(1));
             for is_stored in stored {
                 let at = circumstances.at();
                 if is_stored {
-                    books.note_entry(&at, &[]);
+                    metadata.note_entry(&at, &[]);
                 }
             }
-            books.stamp
+            metadata.stamp
         };
         assert_eq!(stamp_after([true; 3]), stamp_after([true; 3]));
         assert_ne!(stamp_after([true; 3]), stamp_after([true, false, true]));
@@ -285,9 +285,9 @@ mod tests {
     #[test]
     fn a_stamp_shows_that_an_earlier_entry_is_a_refusal_but_not_its_reason() {
         let [committed, refused, refused_otherwise] = ["", "one reason", "another"].map(|outcome| {
-            let (mut books, mut circumstances) = (Books::default(), Circumstances::new(1));
-            books.note_entry(&circumstances.at(), outcome.as_bytes());
-            books.next_stamp(&circumstances.at(), &[])
+            let (mut metadata, mut circumstances) = (Metadata::default(), Circumstances::new(1));
+            metadata.note_entry(&circumstances.at(), outcome.as_bytes());
+            metadata.next_stamp(&circumstances.at(), &[])
         });
         assert_ne!(committed, refused);
         assert_eq!(refused, refused_otherwise);
@@ -295,9 +295,9 @@ mod tests {
 
     #[test]
     fn transactions_at_one_agreed_time_have_rising_times_and_seeds_of_their_own() {
-        let (mut books, mut circumstances) = (Books::default(), Circumstances::new(1));
+        let (mut metadata, mut circumstances) = (Metadata::default(), Circumstances::new(1));
         let at = circumstances.at();
-        let [first, second] = [(); 2].map(|()| books.next_open(&at, 0));
+        let [first, second] = [(); 2].map(|()| metadata.next_open(&at, 0));
         assert!(first.time_us < second.time_us && first.seed != second.seed);
     }
 }

@@ -12,7 +12,7 @@ use crate::membership::Membership;
 #[derive(Debug)]
 pub struct SnapshotGroups<'a> {
     membership: &'a Membership,
-    camps: Vec<Voters>,
+    groups: Vec<Voters>,
 }
 
 impl<'a> SnapshotGroups<'a> {
@@ -27,9 +27,9 @@ impl<'a> SnapshotGroups<'a> {
                 checkpoints.entry(instance).or_default().entry(digest).or_insert(Voters::NONE).insert(replica);
             }
         }
-        let all = checkpoints.into_values().map(|camps| Self { membership, camps: camps.into_values().collect() });
+        let all = checkpoints.into_values().map(|groups| Self { membership, groups: groups.into_values().collect() });
         let telling = all.max_by_key(|it| (it.is_split(), std::cmp::Reverse(it.unknown().count())));
-        telling.unwrap_or(Self { membership, camps: Vec::new() })
+        telling.unwrap_or(Self { membership, groups: Vec::new() })
     }
 
     /// Whether no set of members with equal snapshots is a quorum, even together with all that have not answered. So
@@ -37,13 +37,13 @@ impl<'a> SnapshotGroups<'a> {
     #[must_use]
     pub fn is_split(&self) -> bool {
         let may_be_quorum =
-            |camp: &Voters| self.membership.view().is_quorum(camp.iter().chain(self.unknown()).collect());
-        !self.camps.is_empty() && !self.camps.iter().any(may_be_quorum)
+            |group: &Voters| self.membership.view().is_quorum(group.iter().chain(self.unknown()).collect());
+        !self.groups.is_empty() && !self.groups.iter().any(may_be_quorum)
     }
 
     fn unknown(&self) -> impl Iterator<Item = ReplicaId> {
         let replicas = self.membership.places().map(|(replica, _)| replica);
-        replicas.filter(|replica| !self.camps.iter().any(|camp| camp.contains(*replica)))
+        replicas.filter(|replica| !self.groups.iter().any(|group| group.contains(*replica)))
     }
 
     fn ids(&self, replicas: Voters) -> Vec<u32> {
@@ -54,10 +54,10 @@ impl<'a> SnapshotGroups<'a> {
 /// Prints the member ids of each set, as in `[1, 2] [3] unknown: [4]`.
 impl fmt::Display for SnapshotGroups<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut camps: Vec<_> = self.camps.iter().map(|camp| self.ids(*camp)).collect();
-        camps.sort_unstable();
+        let mut groups: Vec<_> = self.groups.iter().map(|group| self.ids(*group)).collect();
+        groups.sort_unstable();
         let unknown = Some(self.ids(self.unknown().collect())).filter(|ids| !ids.is_empty());
-        let parts = camps.iter().map(|ids| format!("{ids:?}")).chain(unknown.map(|ids| format!("unknown: {ids:?}")));
+        let parts = groups.iter().map(|ids| format!("{ids:?}")).chain(unknown.map(|ids| format!("unknown: {ids:?}")));
         f.write_str(&parts.collect::<Vec<_>>().join(" "))
     }
 }

@@ -11,7 +11,7 @@ use replicated_service::{ReplicaId, View, Voters};
 
 use crate::protocol::{Endorsement, Reply, Status};
 
-pub struct Ballot<'a> {
+pub struct VoteCount<'a> {
     view: &'a View,
     /// The hashes of the answers that the application has got, which the replicas must reproduce.
     expected: &'a [Bytes],
@@ -22,7 +22,7 @@ pub struct Ballot<'a> {
 
 /// Why too few replicas confirm a transaction.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Finding {
+pub enum VoteFailure {
     /// Too few replicas could check the transaction, or concurrent commits explain their different results.
     Unconfirmed,
     /// A correct replica has a different answer to the statement with the index `step`, or has computed different
@@ -35,7 +35,7 @@ pub enum Finding {
     },
 }
 
-impl<'a> Ballot<'a> {
+impl<'a> VoteCount<'a> {
     pub const fn new(view: &'a View, expected: &'a [Bytes], master: Option<ReplicaId>) -> Self {
         Self { view, expected, master, votes: Vec::new(), heard: Voters::NONE }
     }
@@ -85,7 +85,7 @@ impl<'a> Ballot<'a> {
 
     /// Explains why the transaction is not confirmed. `may_be_outdated(step, commits)` tells whether a replica that has
     /// seen that many commits may rightly differ at that statement.
-    pub fn finding(&self, may_be_outdated: impl Fn(usize, u64) -> bool) -> Finding {
+    pub fn failure(&self, may_be_outdated: impl Fn(usize, u64) -> bool) -> VoteFailure {
         let of_master = self
             .votes
             .iter()
@@ -109,10 +109,10 @@ impl<'a> Ballot<'a> {
             self.view.is_believable(alike.map(|((replica, _), _)| *replica).collect())
         };
         if !are_believable(None) {
-            return Finding::Unconfirmed;
+            return VoteFailure::Unconfirmed;
         }
         let against = dissenting.iter().find(|((_, reply), _)| are_believable(Some(reply)));
-        Finding::Differs {
+        VoteFailure::Differs {
             step: against.or(dissenting.first()).and_then(|(_, step)| *step),
             is_against_master: against.is_some(),
         }
@@ -133,23 +133,23 @@ mod tests {
 
     /// Each vote is its fingerprints as letters, and after a colon its effects. The first is the master's. `!` is a
     /// conflict.
-    fn count(votes: &[&'static str]) -> Result<usize, Finding> {
+    fn count(votes: &[&'static str]) -> Result<usize, VoteFailure> {
         let (view, expected) = (Circumstances::new(0).at().membership().view().clone(), ["a", "b"].map(Bytes::from));
-        let mut ballot = Ballot::new(&view, &expected, Some(ReplicaId(0)));
+        let mut vote_count = VoteCount::new(&view, &expected, Some(ReplicaId(0)));
         for (replica, vote) in view.replicas().zip(votes) {
             let (answers, effects) = vote.split_once(':').unwrap_or((vote, ""));
             let fingerprints = answers.bytes().map(|letter| vec![letter].into()).collect();
             let outdated = answers.find('!').map(|step| step as u32).into_iter().collect();
             let endorsement = Some(Endorsement { effects: effects.into(), ..Endorsement::default() });
-            ballot.add(replica, Reply { fingerprints, outdated, endorsement, ..Status::Done.into() });
+            vote_count.add(replica, Reply { fingerprints, outdated, endorsement, ..Status::Done.into() });
         }
-        ballot.agreed().map(|votes| votes.len()).ok_or_else(|| ballot.finding(|_, _| false))
+        vote_count.agreed().map(|votes| votes.len()).ok_or_else(|| vote_count.failure(|_, _| false))
     }
 
     #[test]
     fn answers_take_two_of_four_and_effects_three() {
         assert_eq!(count(&["ab", "ax", "ab"]), Ok(2));
-        assert_eq!(count(&["ab:1", "ab:1"]), Err(Finding::Unconfirmed));
+        assert_eq!(count(&["ab:1", "ab:1"]), Err(VoteFailure::Unconfirmed));
         assert_eq!(count(&["ab:1", "ab:2", "ab:1", "ab:1"]), Ok(3));
         assert_eq!(count(&["ab:lie", "ab:1", "ab:1", "ab:1"]), Ok(3), "its answers were true");
     }
@@ -157,21 +157,21 @@ mod tests {
     #[test]
     fn one_replica_neither_adds_nor_hides_a_table_that_must_be_unchanged() {
         let view = Circumstances::new(0).at().membership().view().clone();
-        let mut ballot = Ballot::new(&view, &[], None);
+        let mut vote_count = VoteCount::new(&view, &[], None);
         for (replica, tables) in view.replicas().zip(["busy busy", "read cached", "read"]) {
             let unchanged = tables.split(' ').map(str::to_owned).collect();
             let endorsement = Some(Endorsement { effects: "1".into(), unchanged, ..Endorsement::default() });
-            ballot.add(replica, Reply { endorsement, ..Status::Done.into() });
+            vote_count.add(replica, Reply { endorsement, ..Status::Done.into() });
         }
-        let endorsement = ballot.agreed().and_then(|votes| ballot.endorsement(&votes));
+        let endorsement = vote_count.agreed().and_then(|votes| vote_count.endorsement(&votes));
         assert_eq!(endorsement.unwrap_or_default().unchanged, ["read"]);
     }
 
     #[test]
     fn a_master_is_blamed_only_by_two_that_agree_and_have_met_no_conflict() {
-        let differs = |step, is_against_master| Err(Finding::Differs { step, is_against_master });
-        assert_eq!(count(&["ab", "xb"]), Err(Finding::Unconfirmed));
-        assert_eq!(count(&["ab", "a!", "a!", "xb"]), Err(Finding::Unconfirmed));
+        let differs = |step, is_against_master| Err(VoteFailure::Differs { step, is_against_master });
+        assert_eq!(count(&["ab", "xb"]), Err(VoteFailure::Unconfirmed));
+        assert_eq!(count(&["ab", "a!", "a!", "xb"]), Err(VoteFailure::Unconfirmed));
         assert_eq!(count(&["ab", "xb", "ay", "ay"]), differs(Some(1), true));
         assert_eq!(count(&["ab", "ax", "ay", "az"]), differs(Some(1), false));
         assert_eq!(count(&["ab:1", "ab:2", "ab:3", "ab:4"]), differs(None, false));

@@ -7,13 +7,11 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use prost::Message;
-use tokio::io::{AsyncRead, AsyncWrite};
 
-use super::{Session, check_held};
 use crate::messages::Step;
-use crate::protocol::{Answer, Report};
+use crate::protocol::Answer;
 
-pub(super) struct Portal {
+pub struct Portal {
     /// The name of the prepared statement that the portal was bound from.
     pub statement: String,
     pub step: Step,
@@ -26,7 +24,7 @@ pub(super) struct Portal {
 }
 
 /// What the application has not fetched of an answer.
-pub(super) struct Unfetched {
+pub struct Unfetched {
     pub columns: Option<Bytes>,
     pub tag: String,
     rows: VecDeque<Bytes>,
@@ -61,23 +59,8 @@ impl Unfetched {
 }
 
 impl Portal {
-    fn bytes(&self) -> usize {
+    pub fn bytes(&self) -> usize {
         let result = self.rest.as_ref().map_or(0, |rest| rest.bytes + rest.columns.as_ref().map_or(0, Bytes::len));
         self.statement.len() + self.step.encoded_len() + result
-    }
-}
-
-impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
-    /// Updates the modes, cursors and portals after a RELEASE or a ROLLBACK TO.
-    pub(super) fn on_savepoints(&mut self, is_rollback: bool) {
-        let left = self.block.savepoints();
-        self.block.on_savepoints(is_rollback);
-        self.cursors.on_savepoints(left, is_rollback);
-        self.portals.retain(|_, portal| !is_rollback || portal.savepoints < left);
-        self.portals.values_mut().for_each(|portal| portal.savepoints = portal.savepoints.min(left));
-    }
-
-    pub(super) fn check_portals(&self) -> Result<(), Report> {
-        check_held(self.portals.iter().map(|(name, portal)| name.len() + portal.bytes() + 256).sum(), "portals")
     }
 }
