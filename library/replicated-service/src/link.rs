@@ -35,7 +35,8 @@ impl Link {
         Ok(link)
     }
 
-    /// Connects to a member under a random caller id, for questions that need no calls.
+    /// Connects to a member under a random per-connection id. Such a link can ask questions, but cannot submit requests
+    /// for ordering.
     pub(crate) async fn visit(member: &Member, key: &SecretKey) -> anyhow::Result<Self> {
         Self::dial(member, key, Caller(random()?)).await
     }
@@ -61,7 +62,8 @@ impl Incoming {
             let arrived = self.0.arrived_bytes();
             match timeout(SILENCE_MAX, self.0.read_frame()).await {
                 Ok(frame) => return Ok(ToClient::decode(frame?.context("it has closed the connection")?.payload)?),
-                // A large message may take long, but a trickle must not hold the connection.
+                // Keep waiting while enough bytes arrive. A large message may take long, but a member that sends only a
+                // trickle must not hold the connection.
                 Err(_) if self.0.arrived_bytes() >= arrived + PROGRESS_BYTES_MIN => {}
                 Err(_) => bail!("it has been silent for {SILENCE_MAX:?}"),
             }
@@ -83,7 +85,7 @@ pub(crate) fn frame(message: &[u8]) -> Bytes {
     encode_frame(1, &[message])
 }
 
-/// Most bytes of a frame: the largest message, plus room for the seal of a request in it.
+/// Most bytes of a frame: the largest message, plus room for the header and signature of a request in it.
 const FRAME_BYTES_MAX: usize = MESSAGE_BYTES_MAX + 1024;
 
 /// How long a connection may be silent before it is dropped. Clients ping at least every five seconds, and members
@@ -98,42 +100,4 @@ const PROGRESS_BYTES_MIN: usize = 256 << 10;
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
-pub(crate) mod tests {
-    use replica_host::tls::{self, ClientAuth};
-    use service_protocol::membership::Membership;
-    use tokio::io::AsyncWriteExt as _;
-    use tokio::net::TcpListener;
-    use tokio::time::Instant;
-
-    use super::*;
-
-    /// Asserts that `ask` gives up in time on a member that sends all of a large answer but its last byte. That much
-    /// progress excuses one silence.
-    pub(crate) async fn assert_ends_in_time(ask: impl AsyncFnOnce(&Membership, &SecretKey)) {
-        let (listener, key) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), SecretKey::generate().unwrap());
-        let address = listener.local_addr().unwrap().to_string();
-        let membership = Membership::builder("test").member(1, address, key.public()).build().unwrap();
-        let config = tls::server_config(&key.0.identity, &[ALPN_FRONTEND], ClientAuth::Requested).unwrap();
-        let answer = frame(&vec![0; MESSAGE_BYTES_MAX]);
-        let answering = async {
-            let (connection, _) = listener.accept().await.unwrap();
-            let mut stream = tls::accept(connection, config).await.unwrap();
-            stream.write_all(&answer[..answer.len() - 1]).await.unwrap();
-            // Pause the clock only now, because a paused clock leaps whenever all tasks wait for sockets.
-            tokio::time::pause();
-            stream
-        };
-        let start = Instant::now();
-        let ((), _still_open) = tokio::join!(ask(&membership, &key), answering);
-        let time = start.elapsed();
-        assert!((VISIT_TIMEOUT..SILENCE_MAX * 2).contains(&time), "{time:?}");
-    }
-
-    #[tokio::test]
-    async fn a_member_cannot_draw_out_the_question_for_its_status() {
-        assert_ends_in_time(async |membership: &Membership, key: &SecretKey| {
-            assert!(status_at(&membership.members()[0], key, 0).await.is_err());
-        })
-        .await;
-    }
-}
+pub(crate) mod tests;

@@ -1,6 +1,8 @@
 //! The client's side of the protocol: sends operations to the members, and accepts a result that enough of them return.
 
 mod calls;
+mod credentials;
+mod output;
 mod pinned_reads;
 mod queries;
 mod responders;
@@ -8,12 +10,13 @@ mod responders;
 use std::time::Duration;
 
 use bytes::Bytes;
-use mod_smart::{ReplicaId, SessionId, Signer, Time, Voters};
+use mod_smart::{ReplicaId, Time, Voters};
 
 use self::calls::Calls;
+pub use self::credentials::Credentials;
+pub use self::output::{Output, Ticket};
 use self::queries::Queries;
 use crate::command::Operation;
-use crate::identity::{Caller, Introduction};
 use crate::limits::OPERATION_BYTES_MAX;
 use crate::membership::Membership;
 use crate::message::{Status, ToClient, ToMember};
@@ -22,48 +25,23 @@ use crate::pinned;
 use crate::succession::Successor;
 use crate::tally::Tally;
 
-/// The host's id for an operation, below 2^63. Operations in flight must have distinct tickets, and a query's ticket
-/// must never be used again.
-pub type Ticket = u64;
-
-/// What the host must do for a client.
-#[derive(Debug, PartialEq, Eq)]
-pub enum Output {
-    /// Send the message to these members. The message may be lost.
-    Send(Voters, ToMember),
-    /// An operation has ended.
-    Done(Ticket, Result<Bytes, Failure>),
-    /// Drop all links, and connect to these members. Later outputs and inputs name replicas of their view.
-    Moved(Membership),
-}
-
-/// A client, without its links. After any inputs, the host calls [`Client::poll`].
+/// The state machine of a client, without I/O. After any inputs, the code that owns the connections calls
+/// [`Client::poll`].
 pub struct Client {
     membership: Membership,
     successor: Successor,
-    /// The members that have reported that they serve, over a link that is still up.
+    /// The members that have reported that they take requests, over a link that is still up.
     serving: Voters,
-    /// How many calls each member has executed.
+    /// How many calls (signed batches of operations, of all clients) each member has reported as executed.
     progress: Tally<u64>,
     calls: Calls,
     queries: Queries,
     ping_due: Time,
-    /// The number of the call that was in flight when a ping was last due.
+    /// The number of the call (batch of operations) that was in flight when a ping was last due. If the same call is in
+    /// flight at the next ping, it counts as stuck.
     awaited_before: Option<u64>,
     pings_spared: u32,
     outputs: Vec<Output>,
-}
-
-/// The keys and the session number with which a client signs its requests.
-pub struct Credentials {
-    /// The public half of `key`, which no other client may ever have used.
-    pub caller: Caller,
-    /// The private key that signs requests.
-    pub key: Box<dyn Signer + Send>,
-    /// The client's signed statement that this caller acts for it.
-    pub introduction: Introduction,
-    /// The number of the caller's first session: the microseconds since 1970.
-    pub session: SessionId,
 }
 
 impl Client {
@@ -90,14 +68,14 @@ impl Client {
         &self.membership
     }
 
-    /// The members that currently serve this client.
+    /// The members that are connected and have reported that they take requests.
     #[must_use]
     pub const fn serving(&self) -> Voters {
         self.serving
     }
 
-    /// Orders an operation. One client's operations are executed in the order of its `invoke` calls. The host must
-    /// bound their total size.
+    /// Queues an operation to be ordered. One client's operations are executed in the order of its `invoke` calls. The
+    /// queue has no limit, so the user of this method must bound their total size.
     pub fn invoke(&mut self, ticket: Ticket, operation: Operation) {
         match &operation {
             Operation::Execute(bytes) | Operation::Query(bytes) if bytes.len() > OPERATION_BYTES_MAX => {
@@ -107,7 +85,8 @@ impl Client {
         }
     }
 
-    /// Reads without ordering. If no quorum gives equal answers, the read is pinned to the next ordered call.
+    /// Reads without ordering. If no quorum gives equal answers, the read is repeated as a pinned read, which members
+    /// answer right after they execute this client's next ordered request.
     pub fn query(&mut self, now: Time, ticket: Ticket, operation: Bytes) {
         if operation.len() > OPERATION_BYTES_MAX {
             return self.outputs.push(Output::Done(ticket, Err(Failure::OperationTooLarge)));
@@ -120,7 +99,7 @@ impl Client {
         self.outputs.push(Output::Send(asked, ToMember::Query { membership, id: ticket, operation }));
     }
 
-    /// A link to this member has come up, and the host has sent its [`ToMember::Hello`].
+    /// Reports that a link to this member has come up, and that [`ToMember::Hello`] was sent on it.
     pub fn on_connected(&mut self, member: ReplicaId) {
         self.on_disconnected(member);
         self.calls.on_connected(member);
@@ -154,7 +133,7 @@ impl Client {
         }
     }
 
-    /// Sends what is due, and returns what the host must do, in order.
+    /// Advances the timers, and returns the actions to perform, in order.
     pub fn poll(&mut self, now: Time) -> Vec<Output> {
         for (ticket, operation) in self.queries.poll(now, &self.membership, self.serving, &mut self.outputs) {
             self.calls.push_read(ticket, operation);
@@ -173,8 +152,8 @@ impl Client {
         [self.calls.deadline(), self.queries.deadline()].into_iter().flatten().fold(self.ping_due, Time::min)
     }
 
-    /// Pings the members that are due. A member announces changes of its status by itself, so a serving member is
-    /// seldom pinged, unless a call is stuck.
+    /// Asks members for their status. A member announces changes of its status by itself, so one that takes requests is
+    /// seldom pinged, unless this client's ordered request is stuck.
     fn ping_if_needed(&mut self) {
         let awaited = self.calls.awaited();
         let is_stuck = std::mem::replace(&mut self.awaited_before, awaited) == awaited && awaited.is_some();
@@ -224,7 +203,8 @@ impl std::fmt::Debug for Client {
     }
 }
 
-/// How often a client asks a member for its status, if the member does not serve or a call is stuck.
+/// How often a client asks a member for its status, if the member takes no requests or the client's ordered request is
+/// stuck.
 pub const PING_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How many pings to a serving member are skipped after each one that is sent. A link that stays silent much longer is

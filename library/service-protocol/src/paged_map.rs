@@ -17,9 +17,8 @@ use std::fmt;
 use std::ops::Range;
 
 use bytes::Bytes;
-use mod_smart::limits::STATE_CHUNK_BYTES;
 
-use self::page::Page;
+use self::page::{PAGE_BYTES_MAX, Page};
 use crate::service::{BadState, State};
 
 /// A map from bytes to bytes, ordered by key, for a [`Service`](crate::service::Service) whose state is too large to
@@ -178,7 +177,8 @@ impl PagedMap {
         if old.as_deref() == value {
             return old;
         }
-        // A huge entry keeps its page to itself. Otherwise each small write beside the entry would copy it.
+        // Start a new page instead of adding a key to the page of a huge entry. Otherwise each small write beside the
+        // entry would copy it.
         if old.is_none() && pages.get(index).is_none_or(|page| page.bytes() > PAGE_BYTES_MAX) {
             index += usize::from(pages.get(index).is_some_and(|page| page.first() < key));
             pages.insert(index, Page::default());
@@ -239,4 +239,3 @@ fn merge(pages: &mut Vec<Page>, written: Range<usize>, bytes_max: usize) {
 /// Members must agree on all three numbers.
 const PAGES_WHILE_GROWING: usize = 128;
 const PAGE_BYTES_MIN: usize = 16 << 10;
-const PAGE_BYTES_MAX: usize = STATE_CHUNK_BYTES;

@@ -2,7 +2,6 @@
 
 mod advisory;
 mod blocking;
-mod books;
 mod budget;
 mod capture;
 mod catalog;
@@ -11,12 +10,14 @@ mod database;
 mod engine;
 mod former;
 mod master;
+mod metadata;
 mod precedence;
 mod register;
 mod run;
 mod runs;
+mod table_mismatch;
 mod transactions;
-mod unfit;
+mod verdicts;
 
 use std::io::{self, Read};
 use std::panic::resume_unwind;
@@ -25,17 +26,17 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use anyhow::{Context, Result, bail, ensure};
 use blocking::Blocking;
-use books::Books;
 use bytes::Bytes;
 use copy::{Export, Import, Record, read_record};
-use database::{Database, Entry, Rivals};
+use database::{ConcurrentCommits, Database, Entry};
 use engine::{Engine, Ordered};
 pub use master::Master;
+use metadata::Metadata;
 use prost::Message;
 use register::Register;
 use replicated_service::{At, BadState, Error, Service, State, Storage};
+use table_mismatch::{Diagnosis, TableMismatch};
 use transactions::Transactions;
-use unfit::{Diagnosis, Unfit};
 
 use crate::effects::Effects;
 use crate::messages::{self, IsFresh, Outcome};
@@ -46,20 +47,20 @@ use crate::protocol::{Operation, unmarked};
 /// cause.
 pub struct Replica {
     master: Master,
-    /// In a mutex because `Service::snapshot` has only `&self`, and must write to the disk.
+    /// The replica's state. It is in a mutex because `Service::snapshot` has only `&self`, and must write to the disk.
     inner: Mutex<Inner>,
 }
 
 struct Inner {
     core: Core,
-    /// Drives the connections on the service's own thread.
+    /// Drives the connections to PostgreSQL on the service's own thread.
     runtime: Blocking,
 }
 
 struct Core {
     master: Master,
     stage: Stage,
-    /// Opened on the service's thread when first needed.
+    /// The connection that applies commits to the tables. It is opened on the service's thread when first needed.
     database: Option<Database>,
     server: Server,
     diagnosis: Diagnosis,
@@ -86,7 +87,8 @@ impl Replica {
         Ok(Self { master, inner: Mutex::new(Inner { core, runtime: Blocking::new()? }) })
     }
 
-    /// The handler of direct requests, which the same node needs for `NodeConfig::direct`.
+    /// The handler of the requests that proxies send to this replica alone. Pass it to `NodeConfig::direct` of the same
+    /// node.
     pub fn master(&self) -> Master {
         self.master.clone()
     }
@@ -98,7 +100,8 @@ impl Replica {
         move || diagnosis.is_unfit()
     }
 
-    /// A health check that reports a problem while the tables have commits that the order has not reached.
+    /// A health check that reports a problem while the tables have commits that the ordered operations executed so far
+    /// have not produced.
     pub fn unordered_commits(&self) -> impl Fn() -> Option<&'static str> + use<> {
         let diagnosis = self.inner().core.diagnosis.clone();
         move || diagnosis.trouble()
@@ -133,7 +136,7 @@ impl Service for Replica {
         let is_fresh = IsFresh::decode(query).is_ok_and(|query| match &self.inner().core.stage {
             Stage::Initial => false,
             Stage::Former(engine) => engine.register.is_fresh(query),
-            Stage::Current(engine) => engine.books.register.is_fresh(query),
+            Stage::Current(engine) => engine.metadata.register.is_fresh(query),
         });
         is_fresh.encode_to_vec().into()
     }
@@ -148,7 +151,7 @@ impl Service for Replica {
             (Stage::Former(engine), _) => engine.state(),
             (Stage::Current(engine), Some(database)) => {
                 or_stop(runtime.run(engine.sync(database)).inspect_err(|error| core.diagnosis.note(error)));
-                engine.books.state()
+                engine.metadata.state()
             }
             _ => former::engine::initial_state(),
         }
@@ -168,11 +171,11 @@ impl Service for Replica {
         Some(inner)
     }
 
-    /// The stamp of the last log entry. It differs from the other members' as soon as this replica alone has refused a
-    /// commit.
+    /// The hash chain over all entries of the commit log, up to the last. It differs from the other members' as soon as
+    /// this replica alone has refused a commit.
     fn state_stamp(&self) -> Bytes {
         match &self.inner().core.stage {
-            Stage::Current(engine) => engine.books.stamp.clone(),
+            Stage::Current(engine) => engine.metadata.stamp.clone(),
             Stage::Initial | Stage::Former(_) => Bytes::new(),
         }
     }
@@ -182,7 +185,7 @@ impl Core {
     /// Records what an error reveals about the state of the tables.
     fn note(&self, error: &anyhow::Error) {
         self.diagnosis.note(error);
-        if error.downcast_ref::<Unfit>().is_some_and(Unfit::has_other_commits)
+        if error.downcast_ref::<TableMismatch>().is_some_and(TableMismatch::has_other_commits)
             && let Some(database) = &self.database
             && let Err(why) = self.server.note_other_commits(database.version)
         {
@@ -195,7 +198,8 @@ impl Core {
         match &self.stage {
             Stage::Initial | Stage::Former(_) if current.is_some() => self.leave_former(at).await?,
             Stage::Initial => {
-                self.stage = Stage::Former(Box::new(former::engine::Engine::rebuild(&self.master, Vec::new()).await?))
+                self.stage =
+                    Stage::Former(Box::new(former::engine::Engine::rebuild(self.master.runs(), Vec::new()).await?))
             }
             _ => {}
         }
@@ -213,18 +217,18 @@ impl Core {
         };
         let database = open(&mut self.database, &self.server).await?;
         let outcome = engine.execute(database, ordered, at).await?;
-        self.diagnosis.note_positions(database.version, engine.books.stored);
+        self.diagnosis.note_positions(database.version, engine.metadata.stored);
         Ok(outcome)
     }
 
-    /// Converts the group from release 23865a62, moving that release's tables, if any, into the current database.
+    /// Converts the group from release 0.2.0, moving that release's tables, if any, into the current database.
     async fn leave_former(&mut self, at: &At<'_>) -> Result<()> {
-        let (socket, entry) = (self.server.socket(), Books::default().next_entry(at, Bytes::new(), Bytes::new()));
+        let (socket, entry) = (self.server.socket(), Metadata::default().next_entry(at, Bytes::new(), Bytes::new()));
         let database = open(&mut self.database, &self.server).await?;
         let is_done = database.version >= at.position();
-        // Refuse tables that have commits already. Replaying a journal from before the conversion would replace them,
-        // and lose all later commits.
-        ensure!(is_done || database.version == 0, Unfit::Foreign);
+        // Refuse to convert if the current database already has commits. Replaying a journal from before the conversion
+        // from release 0.2.0 would replace its tables, and lose all later commits.
+        ensure!(is_done || database.version == 0, TableMismatch::Foreign);
         let mut register = Register::default();
         match std::mem::replace(&mut self.stage, Stage::Initial) {
             Stage::Former(mut former) if !is_done => {
@@ -241,21 +245,21 @@ impl Core {
             Stage::Former(former) => register = former.register,
             _ if is_done => {}
             _ => {
-                database.commit(&entry, &Effects::default(), Rivals::None).await?;
+                database.commit(&entry, &Effects::default(), ConcurrentCommits::None).await?;
             }
         }
         register.open.clear();
-        self.go_on_from(Books::after(register, entry)).await
+        self.go_on_from(Metadata::after(register, entry)).await
     }
 
     async fn restore(&mut self, state: State) -> Result<()> {
         self.stage = Stage::Initial;
         self.master.runs().clear(false);
-        match Books::read(&state)? {
-            Some(books) => self.go_on_from(books).await?,
+        match Metadata::read(&state)? {
+            Some(metadata) => self.go_on_from(metadata).await?,
             None if state == former::engine::initial_state() => {}
             None => {
-                let engine = former::engine::Engine::rebuild(&self.master, state.into_pages()).await;
+                let engine = former::engine::Engine::rebuild(self.master.runs(), state.into_pages()).await;
                 self.stage =
                     Stage::Former(Box::new(engine.context("cannot rebuild the database of release 23865a62")?));
             }
@@ -263,12 +267,12 @@ impl Core {
         Ok(())
     }
 
-    async fn go_on_from(&mut self, books: Books) -> Result<()> {
-        self.server.check_history(&books.history)?;
+    async fn go_on_from(&mut self, metadata: Metadata) -> Result<()> {
+        self.server.check_history(&metadata.history)?;
         let (transactions, database) =
-            (Transactions::new(&self.master, DATABASE), open(&mut self.database, &self.server).await?);
-        self.diagnosis.note_positions(database.version, books.stored);
-        self.stage = Stage::Current(Box::new(Engine::restore(books, transactions, database).await?));
+            (Transactions::new(self.master.runs(), DATABASE), open(&mut self.database, &self.server).await?);
+        self.diagnosis.note_positions(database.version, metadata.stored);
+        self.stage = Stage::Current(Box::new(Engine::restore(metadata, transactions, database).await?));
         drop_database(&mut Connection::open(&self.server.socket(), Role::Owner, "postgres").await?, FORMER_DATABASE)
             .await
     }
@@ -295,14 +299,14 @@ impl Inner {
     fn fill(&mut self, fill: impl FnOnce(&Blocking, &mut Transactions, &mut Database) -> Result<()>) -> io::Result<()> {
         let Self { core, runtime } = self;
         core.stage = Stage::Initial;
-        let mut transactions = Transactions::new(&core.master, DATABASE);
+        let mut transactions = Transactions::new(core.master.runs(), DATABASE);
         let filled = runtime
             .run(open(&mut core.database, &core.server))
             .and_then(|database| fill(runtime, &mut transactions, database));
         filled.inspect_err(|error| core.note(error)).map_err(|error| io::Error::other(format!("{error:#}")))
     }
 
-    /// The entry at this position, without its effects.
+    /// The entry of the commit log at this position, without the transaction's changes.
     fn recall(&mut self, position: u64) -> io::Result<Option<Entry>> {
         let Some(database) = &mut self.core.database else { return Ok(None) };
         self.runtime.run(database.recall(position)).map_err(io::Error::other)
@@ -314,11 +318,13 @@ impl Storage for Inner {
         self.core.database.as_ref().map_or(0, |database| database.version)
     }
 
-    /// Returns 0 for a state of another history, so that no state transfer overwrites the tables before that state is
-    /// refused.
+    /// The log position that a snapshot needs. Returns 0 for a state from another history of commits than the tables',
+    /// so that no state transfer overwrites the tables before that state is refused.
     fn version_of(&self, snapshot: &State) -> u64 {
-        let books = Books::read(snapshot).ok().flatten();
-        books.filter(|books| !self.core.server.has_other_history(&books.history)).map_or(0, |books| books.stored)
+        let metadata = Metadata::read(snapshot).ok().flatten();
+        metadata
+            .filter(|metadata| !self.core.server.has_other_history(&metadata.history))
+            .map_or(0, |metadata| metadata.stored)
     }
 
     fn copy(&mut self, since: u64) -> io::Result<Box<dyn Read + Send>> {
@@ -331,10 +337,11 @@ impl Storage for Inner {
     fn replace(&mut self, copy: &mut dyn Read) -> io::Result<()> {
         let noted = self.core.server.other_commits();
         self.fill(|runtime, transactions, database| {
-            // Refuse the copy if the tables were found to have commits that it lacks. The finding lapses once the
-            // tables have taken a further commit of the group, which shows that they fit.
+            // Refuse the other members' copy if this replica's tables were once found to have commits that the group
+            // lacks. That finding no longer counts once the tables have taken a further commit of the group, which
+            // shows that they fit.
             let noted = noted?;
-            ensure!(noted.is_none_or(|version| database.version > version), Unfit::Noted);
+            ensure!(noted.is_none_or(|version| database.version > version), TableMismatch::Noted);
             let socket = transactions.runs.socket();
             // Delete a failed copy at once. The next copy may be hours away, and a full disk may be why this one
             // failed.
@@ -353,12 +360,13 @@ impl Storage for Inner {
         let Some(database) = self.core.database.as_mut().filter(|database| has_base || from > database.pruned) else {
             return Ok(None);
         };
-        // The other member's last entry was never ordered. Empty changes tell it so, whereas a copy would replace its
-        // tables.
+        // The asking member's last log entry is not in this member's log, so it was never ordered. An empty list of
+        // changes tells it so, whereas a full copy would replace its tables.
         if !has_base {
             return Ok(Some(Box::new(Export::changes(&socket, from, from).map_err(io::Error::other)?)));
         }
-        // Check only the first entry, since entries without effects occur only at the beginning of a log.
+        // Offer the log only if its entries have their transactions' changes. Checking the first is enough, since
+        // entries without changes come from a copy, and so occur only at the beginning of a log.
         let first =
             format!("SELECT effects IS NULL FROM steeldb.log WHERE position > {from} ORDER BY position LIMIT 1");
         if self.runtime.run(database.connection.run(&first)).map_err(io::Error::other)? != ["f"] {
@@ -369,15 +377,17 @@ impl Storage for Inner {
 
     fn apply(&mut self, changes: &mut dyn Read) -> io::Result<()> {
         self.fill(|runtime, transactions, database| {
-            // `f + 1` members have sent these same bytes, so a faulty member cannot make this replica refuse its good
-            // tables.
+            // Check that the received log entries build on this replica's last entry. `f + 1` members have sent these
+            // same bytes, so a faulty member cannot make this replica refuse its good tables.
             let last = runtime.run(database.recall(database.version))?;
-            let Record::Entry(base) = read_record(changes)? else { bail!(Unfit::OtherCommits) };
-            ensure!(last.is_some_and(|last| last.stamp == base.stamp), Unfit::OtherCommits);
+            let Record::Entry(base) = read_record(changes)? else { bail!(TableMismatch::OtherCommits) };
+            ensure!(last.is_some_and(|last| last.stamp == base.stamp), TableMismatch::OtherCommits);
             while let Record::Entry(entry) = read_record(changes)? {
                 let effects = Effects::decode(entry.effects.clone().context("an entry lacks its effects")?)?;
-                if let Some(why) = runtime.run(engine::apply(transactions, database, &entry, &effects, Rivals::None))? {
-                    bail!(Unfit::OtherRows(why.to_string()));
+                if let Some(why) =
+                    runtime.run(engine::apply(transactions, database, &entry, &effects, ConcurrentCommits::None))?
+                {
+                    bail!(TableMismatch::OtherRows(why.to_string()));
                 }
             }
             tracing::info!("the database has caught up with the others' commits");

@@ -7,8 +7,8 @@ use futures::future::join_all;
 use mod_smart::{InstanceId, MisbehaviourKind, ReplicaId};
 use replica_host::checkpoint::CheckpointStore;
 use replica_host::replica::misbehaviour::MisbehaviourCounts;
-use service_protocol::checkpoints::camps::SnapshotGroups;
 use service_protocol::checkpoints::dissent::Divergences;
+use service_protocol::checkpoints::snapshot_groups::SnapshotGroups;
 use service_protocol::membership::{Member, Membership};
 use tokio::time::{Instant, timeout};
 
@@ -17,8 +17,8 @@ use crate::error::Error;
 use crate::key::SecretKey;
 use crate::link::{Link, VISIT_TIMEOUT};
 
-/// Why a node or a replica cannot go on. Users match a divergence as [`Error::Node`], so [`Error`] has no variant for
-/// it.
+/// Why a node or a replica cannot go on. The public [`Error`] has no variant for a diverged state, because users match
+/// that as [`Error::Node`].
 #[derive(Clone, Debug)]
 pub(super) enum Halt {
     Diverged,
@@ -46,15 +46,18 @@ pub(super) struct Divergence {
     pub(super) checkpoints: Arc<CheckpointStore>,
     pub(super) misbehaviour: Arc<MisbehaviourCounts>,
     pub(super) ignored: IgnoredReports,
-    /// A field rather than a local of [`Self::found`], because each step of the supervisor cancels that future.
+    /// Since when too many checkpoints have lacked a quorum's signatures. This is a field rather than a local of
+    /// [`Self::found`], because each step of the node's supervisor cancels that future.
     pub(super) backlog: Backlog,
 }
 
 /// Which of the replica's reports of its own divergence are ignored. The replica also reports a state that differs from
-/// one that it has signed itself. After its checkpoints were dropped, that difference is what the operator wants.
+/// one that it has signed itself. That difference is intended after an operator has dropped the unconfirmed checkpoints
+/// to run a repaired service.
 pub(super) enum IgnoredReports {
     Reports(u64),
-    /// All reports are ignored until the replica has reached a stable checkpoint later than this one.
+    /// The replica's reports of its own divergence are ignored until the replica has reached a stable checkpoint later
+    /// than this one.
     Until(Option<InstanceId>),
 }
 
@@ -67,8 +70,8 @@ impl Divergence {
             let checkpoints = unconfirmed(&self.checkpoints, &self.membership);
             if self.backlog.has_lasted(checkpoints, Instant::now()) && checkpoints >= 2 * told {
                 told = checkpoints;
-                let camps = camps(&self.membership, &self.key).await;
-                let (members, lateness) = (camps.to_string(), if camps.is_split() { "" } else { LATENESS });
+                let groups = compare_snapshots(&self.membership, &self.key).await;
+                let (members, lateness) = (groups.to_string(), if groups.is_split() { "" } else { LATENESS });
                 tracing::error!(
                     checkpoints,
                     members,
@@ -110,11 +113,11 @@ impl Backlog {
 
 /// The cause and the remedy, if the members' checkpoints show that no quorum has equal snapshots.
 pub(crate) async fn split_of(membership: &Membership, key: &SecretKey) -> Option<String> {
-    let camps = camps(membership, key).await;
-    camps.is_split().then(|| format!("no quorum has equal snapshots ({camps}): {CAUSE}. {REMEDY}"))
+    let groups = compare_snapshots(membership, key).await;
+    groups.is_split().then(|| format!("no quorum has equal snapshots ({groups}): {CAUSE}. {REMEDY}"))
 }
 
-async fn camps<'a>(membership: &'a Membership, key: &SecretKey) -> SnapshotGroups<'a> {
+async fn compare_snapshots<'a>(membership: &'a Membership, key: &SecretKey) -> SnapshotGroups<'a> {
     let ask = async |member: &Member| {
         let asking = async { Question::Unconfirmed.ask(&mut Link::visit(member, key).await?).await };
         timeout(VISIT_TIMEOUT, asking).await.ok()?.ok()?

@@ -1,6 +1,6 @@
-//! What a replica does outside the order: it runs statements as the master, or checks those that another has run.
+//! What a replica does without ordering: it runs a transaction's statements for a proxy (as that transaction's master),
+//! or runs them again to check another replica's answers.
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -17,10 +17,9 @@ use super::former;
 use super::precedence::{GRACE, Precedence};
 use super::register::{Owner, owner};
 use super::run::{Dialect, Run};
-use super::runs::{Applying, Rank, Runs, Seen, Turn};
-use crate::limits::former::CHECKS_MAX;
+use super::runs::{Applying, Progress, Rank, Runs, Turn};
 use crate::limits::{LOCK_WAIT_MAX, PART_BYTES, PIECE_BYTES, STATEMENT_TIME_MAX};
-use crate::messages::{self, Failure, Outcome, Question, Verdict};
+use crate::messages::{self, Failure, Outcome, Question};
 use crate::postgres::EXPORT;
 use crate::protocol::{Answer, Fingerprint, Reply, Report, Request, RequestKind, Script, Status, Step, unmarked};
 use crate::sql::Tokens;
@@ -29,11 +28,12 @@ use crate::sql::Tokens;
 /// because that number may come from a Byzantine member.
 const COMMITS_WAIT_MAX: Duration = Duration::from_secs(2);
 
-/// How long an answer waits for a commit that may end its run. Also how long a new run waits for a change of the
-/// schema.
+/// How long an answer is held back while a commit is applied that may roll its transaction back. Also how long a new
+/// transaction is held back while a change of the schema waits for its locks.
 const HOLD_MAX: Duration = Duration::from_secs(1);
 
-/// Answers the statements of the transactions that use this replica as their master. Pass it to `NodeConfig::direct`.
+/// Runs the statements that proxies send to this replica alone, either to answer them or to check another replica's
+/// answers. Pass it to `NodeConfig::direct`.
 #[derive(Clone)]
 pub struct Master(Arc<Shared>);
 
@@ -45,8 +45,6 @@ struct Shared {
     /// When a change of the schema began to wait for its locks. Each commit takes those locks away again, so the change
     /// would starve if new transactions kept coming.
     schema_waits_since: Mutex<Option<Instant>>,
-    /// This replica's verdicts of the last checks for proxies of release 23865a62, by their numbers.
-    verdicts: Mutex<BTreeMap<u64, Verdict>>,
 }
 
 impl Direct for Master {
@@ -60,7 +58,7 @@ impl Direct for Master {
                 Ok(request) => shared.reply(request, &owner).await.unwrap_or_else(Reply::from),
                 Err(_) => Status::Unfit.into(),
             };
-            Reply { commits: shared.runs.seen.borrow().commits, ..reply }.encode_to_vec().into()
+            Reply { commits: shared.runs.progress.borrow().commits, ..reply }.encode_to_vec().into()
         })
     }
 
@@ -71,26 +69,12 @@ impl Direct for Master {
 
 impl Master {
     pub(super) fn new(socket: PathBuf, is_silent: Arc<AtomicBool>) -> Self {
-        let (runs, (schema_waits_since, verdicts)) = (Arc::new(Runs::new(socket)), Default::default());
-        Self(Arc::new(Shared {
-            precedence: Precedence::new(Arc::clone(&runs)),
-            runs,
-            is_silent,
-            schema_waits_since,
-            verdicts,
-        }))
+        let (runs, schema_waits_since) = (Arc::new(Runs::new(socket)), Mutex::default());
+        Self(Arc::new(Shared { precedence: Precedence::new(Arc::clone(&runs)), runs, is_silent, schema_waits_since }))
     }
 
     pub(super) fn runs(&self) -> &Arc<Runs> {
         &self.0.runs
-    }
-
-    pub(super) fn remember(&self, check: u64, verdict: Verdict) {
-        let mut verdicts = lock(&self.0.verdicts);
-        verdicts.insert(check, verdict);
-        if verdicts.len() > CHECKS_MAX {
-            verdicts.pop_first();
-        }
     }
 }
 
@@ -99,10 +83,10 @@ impl Shared {
         let (kind, Request { transaction, commits, offset, script, .. }) = (request.kind(), request);
         // Wait until this replica has opened the transaction, since the client may have heard of it from faster
         // replicas. A replica that lags answers no pings either.
-        if !self.sees(STATEMENT_TIME_MAX, |seen| seen.begun >= transaction).await {
+        if !self.wait_for_progress(STATEMENT_TIME_MAX, |progress| progress.begun >= transaction).await {
             return Err(Status::Unfit);
         }
-        if !self.runs.seen.borrow().is_current {
+        if !self.runs.progress.borrow().is_current {
             return Err(Status::Waiting);
         }
         let mut reply = Reply::from(Status::Done);
@@ -124,15 +108,17 @@ impl Shared {
                     self.runs.uploaded(transaction, owner).map(|(script, charge)| (script.into(), Some(charge)))?
                 };
                 let script = Script::decode(script).map_err(|_| Status::Unfit)?;
-                self.sees(COMMITS_WAIT_MAX, |seen| seen.commits >= commits).await;
-                self.sees(STATEMENT_TIME_MAX, |seen| seen.applying != Some(Applying::Schema)).await;
+                self.wait_for_progress(COMMITS_WAIT_MAX, |progress| progress.commits >= commits).await;
+                self.wait_for_progress(STATEMENT_TIME_MAX, |progress| progress.applying != Some(Applying::Schema))
+                    .await;
                 reply = self.run(transaction, owner, kind, &script).await?;
             }
         }
         Ok(reply)
     }
 
-    /// Delays the answer to a ping while PostgreSQL is silent, so that a proxy leaves this master after its timeout.
+    /// Delays the answer to a ping while this replica's PostgreSQL does not answer, so that a proxy moves to another
+    /// replica after its timeout.
     async fn await_postgresql(&self) -> Result<(), Status> {
         let answering = async {
             while self.is_silent.load(Ordering::Relaxed) {
@@ -142,8 +128,8 @@ impl Shared {
         timeout(STATEMENT_TIME_MAX, answering).await.map_err(|_| Status::Unfit)
     }
 
-    async fn sees(&self, time_limit: Duration, holds: impl Fn(&Seen) -> bool) -> bool {
-        timeout(time_limit, self.runs.seen.subscribe().wait_for(holds)).await.is_ok()
+    async fn wait_for_progress(&self, time_limit: Duration, holds: impl Fn(&Progress) -> bool) -> bool {
+        timeout(time_limit, self.runs.progress.subscribe().wait_for(holds)).await.is_ok()
     }
 
     async fn run(&self, transaction: u64, owner: &Owner, kind: RequestKind, script: &Script) -> Result<Reply, Status> {
@@ -158,8 +144,8 @@ impl Shared {
                 sleep(Duration::from_millis(10)).await;
             }
         }
-        // End any export to another member. It would keep its locks for as long as that member likes, and would end at
-        // the commit anyway.
+        // Before a change of the schema, end any copy of the database that another member is downloading. The copy
+        // would keep its locks for as long as that member likes, and would end at the commit anyway.
         if script.steps.iter().any(changes_tables) {
             self.precedence.terminate(&format!("application_name = '{EXPORT}'")).await.map_err(|_| Status::Unable)?;
         }
@@ -195,16 +181,18 @@ impl Shared {
         };
         let relies_on_locks = is_live || !effects.is_empty();
         let is_kept = self.runs.give_back(transaction, &turn, run, effects).await;
-        // Delay the reply while a commit is being applied. The statement may have got a lock that the committing
-        // transaction's effects are about to take back. And with an advisory lock, the reply must count the commit of
-        // the lock's last holder, or the two transactions would conflict.
+        // Delay the reply while a commit is being applied. The statement may have got a lock that will be taken from it
+        // again to apply the commit. And with an advisory lock, the reply must count the commit of the lock's last
+        // holder, or the two transactions would conflict.
         let has_locks = reply.answer.as_ref().is_some_and(|piece| !piece.locks.is_empty());
-        let Seen { commits, applying, .. } = *self.runs.seen.borrow();
+        let Progress { commits, applying, .. } = *self.runs.progress.borrow();
         let awaits_holder = has_locks && applying == Some(Applying::RowsOfHolder);
         let may_lose = awaits_holder || (relies_on_locks && turn.overlaps_commit.load(Ordering::Relaxed));
         if may_lose {
             let time_max = if awaits_holder { LOCK_WAIT_MAX } else { HOLD_MAX };
-            let has_ended = self.sees(time_max, |seen| seen.applying.is_none() || seen.commits > commits).await;
+            let has_ended = self
+                .wait_for_progress(time_max, |progress| progress.applying.is_none() || progress.commits > commits)
+                .await;
             if awaits_holder && !has_ended {
                 return Err(Status::Lost);
             }
@@ -218,8 +206,8 @@ impl Shared {
         Ok(reply)
     }
 
-    /// Runs `work`, and abandons it soon after the request has lost its turn. The run's connection then closes, which
-    /// ends its statement.
+    /// Runs `work`, and abandons it soon after this request has lost the use of the transaction to another request or
+    /// to work of higher priority. The PostgreSQL connection then closes, which ends its statement.
     async fn during<T>(
         &self,
         transaction: u64,
@@ -241,7 +229,8 @@ impl Shared {
         result
     }
 
-    /// Runs the steps as `kind` demands. Returns the reply, and the effects that the replica endorses.
+    /// Runs the statements as `kind` demands. Returns the reply, and the transaction's encoded changes if the replica
+    /// endorses them.
     async fn perform(&self, run: &mut Run, kind: RequestKind, rank: Rank, steps: &[Step]) -> Result<(Reply, Bytes)> {
         let (mut reply, process) = (Reply::from(Status::Done), run.connection.process);
         if let RequestKind::Answer | RequestKind::More = kind {
@@ -295,12 +284,15 @@ impl Shared {
         Ok(piece)
     }
 
-    /// Answers a proxy of release 23865a62. An empty reply to a statement tells that proxy that this replica is unfit.
+    /// Answers a proxy of release 0.2.0. An empty reply to a statement tells that proxy that this replica cannot run
+    /// it.
     async fn answer_former(&self, question: Bytes, owner: &Owner) -> Option<Bytes> {
         let Question { transaction, step, commits, check } = Question::decode(question).ok()?;
-        let has_caught_up = |seen: &Seen| seen.begun >= transaction && seen.commits >= commits && seen.checks >= check;
-        self.sees(STATEMENT_TIME_MAX, has_caught_up).await.then_some(())?;
-        if let Some(&verdict) = lock(&self.verdicts).get(&check) {
+        let has_caught_up = |progress: &Progress| {
+            progress.begun >= transaction && progress.commits >= commits && progress.checks >= check
+        };
+        self.wait_for_progress(STATEMENT_TIME_MAX, has_caught_up).await.then_some(())?;
+        if let Some(verdict) = self.runs.verdicts.get(check) {
             return Some(Outcome::of(verdict).encode_to_vec().into());
         }
         let answer = self.speculate_former(transaction, owner, &step?).await.unwrap_or_else(messages::Answer::from);
@@ -314,7 +306,7 @@ impl Shared {
         step: &messages::Step,
     ) -> Result<messages::Answer, Failure> {
         let gone = |_| Failure::from(Report::retry("the transaction was too old, or in the way of another"));
-        let dialect = if self.runs.seen.borrow().is_current { Dialect::WithoutHints } else { Dialect::Former };
+        let dialect = if self.runs.progress.borrow().is_current { Dialect::WithoutHints } else { Dialect::Former };
         let statement = former::rules::inspect(&step.sql)?;
         let (writes, step) = (former::writes(step, &statement), former::step(step, &statement, dialect));
         let is_first = self.runs.begins(transaction, owner).map_err(gone)?;
@@ -333,8 +325,8 @@ impl Shared {
             Ok((run, whole))
         };
         let (run, whole) = self.during(transaction, &turn, working).await.map_err(gone)?;
-        // Roll back after a circumstantial error, because the proxy gives the transaction up and counts on its locks
-        // being free.
+        // Roll back after an error that is due to timing or resources, such as a conflict, because the proxy gives the
+        // transaction up and counts on its locks being free.
         let run = if whole.error().is_some_and(Report::is_circumstantial) {
             self.runs.roll_back(Some(run)).await;
             None
@@ -349,7 +341,7 @@ impl Shared {
     }
 }
 
-/// Whether the step may need an exclusive lock on a table.
+/// Whether the statement may need an exclusive lock on a table.
 fn takes_tables(step: &Step) -> bool {
     changes_tables(step) || begins_with(step, &["lock"])
 }
@@ -385,7 +377,7 @@ mod tests {
     async fn a_master_gives_no_sign_of_life_while_its_postgresql_is_silent() {
         let is_silent = Arc::new(AtomicBool::new(true));
         let master = Master::new(PathBuf::new(), Arc::clone(&is_silent));
-        master.runs().seen.send_modify(|seen| seen.is_current = true);
+        master.runs().progress.send_modify(|progress| progress.is_current = true);
         let owner = Owner::default();
         let mut ping = std::pin::pin!(master.0.reply(Request::default(), &owner));
         assert!(ping.as_mut().now_or_never().is_none());

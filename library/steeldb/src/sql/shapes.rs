@@ -9,11 +9,12 @@ use quick_cache::Weighter;
 use quick_cache::sync::Cache;
 
 use super::edits::{Edits, edited};
-use super::{Token, Tokens};
+use super::tokens::{Token, Tokens};
 
 const BYTES_MAX: u64 = 16 << 20;
 
-/// What stands for each number and each string in a shape.
+/// The placeholders for each number and each string in a statement's shape, the form without constants under which it
+/// is cached.
 const BLANKS: [&str; 2] = ["0", "''"];
 
 /// Texts to insert, by their byte offsets in rising order. `None` if the statement cannot be parsed.

@@ -9,12 +9,13 @@ use postgresql_cst_parser::ResolvedNode as Node;
 use postgresql_cst_parser::syntax_kind::SyntaxKind as Syntax;
 
 use super::edits::edited;
+use super::parser::{fits_parser, parse};
 use super::rewriting::{Names, SortColumns};
 use super::shapes::Additions;
+use super::tokens::{Token, Tokens};
 use super::tree::{
     child, elements, end, has, has_source, is_own_aggregate, last_name, part, qualifier, select_of, text,
 };
-use super::{Token, Tokens, fits_parser, parse};
 
 /// Aggregates and window functions that depend on the order of their input, and not on which rows are peers.
 const AGGREGATES: [&str; 7] =
@@ -81,7 +82,8 @@ impl Ties<'_> {
         };
         let user = whole.ancestors().find(|node| !is_wrapper(node))?;
         let first = user.first_token()?.kind();
-        // An operand of UNION has no clauses of its own, and a select between parentheses shares them.
+        // Add no sort keys to an operand of UNION, which has no ORDER BY or LIMIT of its own, to a select between
+        // parentheses, which shares them, or inside EXISTS.
         if whole.kind() != Syntax::select_no_parens || user.kind() == Syntax::select_clause || first == Syntax::EXISTS {
             return None;
         }
@@ -146,7 +148,8 @@ impl Ties<'_> {
             None if AGGREGATES.contains(&&name[..]) && !is_distinct && is_own_aggregate(call, select) => call,
             Some(over) if !self.aggregates(select, None) => {
                 let window = child(over, Syntax::window_specification)?;
-                // Other frames, and functions like `rank`, depend on which rows are peers.
+                // Add sort keys only to a window whose result depends on the positions of rows alone. Other frames, and
+                // functions like `rank`, depend on which rows are peers, and further keys would change that.
                 let is_positional = match child(window, Syntax::opt_frame_clause) {
                     None => WINDOWS.contains(&&name[..]),
                     Some(frame) => {
@@ -279,7 +282,7 @@ fn is_hidden(expression: &str, targets: &Node) -> bool {
 }
 
 /// Whether HAVING, DISTINCT ON or ORDER BY has a call that depends on the order of rows. Such a call must give the same
-/// value as its twin among the targets.
+/// value as the same call in the select list, so sort keys are added to neither.
 fn has_ordered_call_outside_targets(select: &Node) -> bool {
     let whole = select.ancestors().skip(1).find(|node| node.kind() != Syntax::select_clause);
     let sort = whole.and_then(|whole| part(whole, &[Syntax::sort_clause, Syntax::opt_sort_clause]));
@@ -301,7 +304,7 @@ fn is_built_in(name: &Node) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sql::TOKENS_MAX;
+    use crate::sql::parser::TOKENS_MAX;
 
     /// In each case, the expected addition stands between `<` and `>`.
     #[test]

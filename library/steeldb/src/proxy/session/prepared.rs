@@ -9,21 +9,14 @@ use bytes::{Bytes, BytesMut};
 use prost::Message;
 use tokio::io::{AsyncRead, AsyncWrite};
 
-use super::portals::{Portal, Unfetched};
-use super::{Session, check_held, no_statement, put_tag, text};
+use super::{Prepared, Session, check_held, no_statement, put_tag, text};
 use crate::messages::{Mode, Step};
 use crate::protocol::{Answer, Report};
+use crate::proxy::portals::{Portal, Unfetched};
 use crate::sql;
 use crate::wire::{self, Frame};
 
 const BIND_COMPLETE: &[u8] = b"2\0\0\0\x04";
-
-#[derive(Clone)]
-pub(super) struct Prepared {
-    step: Step,
-    /// The columns that the application was last told of.
-    told: Option<Bytes>,
-}
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
     /// Handles a Parse message. Errors in the statement show only when it is described or run. A driver that blames
@@ -51,14 +44,15 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
         let answer = self.run(Step { mode: Mode::DescribeStatement.into(), ..step.clone() }).await?;
         wire::put(&mut self.output, b't', &[answer.parameters.as_deref().unwrap_or(&[0; 2])]);
         put_columns(&mut self.output, answer.columns.clone());
-        // ParameterDescription and Parse both hold a count and the types. A statement without parameters keeps its own
-        // `types`, so that it can still go as a simple query.
+        // Keep the described parameter types for later runs: ParameterDescription and Parse both hold a count and the
+        // types. A statement without parameters keeps its own `types`, so that it can still go as a simple query.
         step.types = answer.parameters.filter(|types| types.len() > 2).map_or(step.types, Into::into);
         Arc::make_mut(&mut self.prepared).insert(name.to_owned(), Prepared { step, told: answer.columns });
         Ok(())
     }
 
-    /// Handles a Describe of a portal. Drivers usually execute the portal next, and then one step serves both messages.
+    /// Handles a Describe of a portal. Drivers usually execute the portal next, and then one run at the replicas serves
+    /// both messages.
     pub(super) async fn describe_portal(&mut self, name: &str, next: Option<&Frame>) -> Result<(), Report> {
         self.check_output()?;
         let is_executed =
@@ -76,7 +70,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
             Some(portal) if is_copy(&portal.step) => None,
             Some(portal) if is_executed || portal.rest.is_some() => self.answer_of(name).await?.columns.clone(),
             Some(portal) => self.run_bound(described(portal.step.clone())).await?.columns,
-            // A cursor is a portal too.
+            // No portal has this name, so try a cursor: PostgreSQL treats a cursor as a portal too.
             None => {
                 let fetch = Step::run(&format!("FETCH \"{}\"", name.replace('"', "\"\"")));
                 Some(self.run(described(fetch)).await?.columns.ok_or_else(|| no_portal(name))?)
@@ -132,6 +126,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
         let kept = self.output.strip_suffix(BIND_COMPLETE).map_or(self.output.len(), <[u8]>::len);
         self.output.truncate(kept);
         Report::unsupported("cached plan must not change result type").with_routine("RevalidateCachedQuery")
+    }
+
+    fn check_portals(&self) -> Result<(), Report> {
+        check_held(self.portals.iter().map(|(name, portal)| name.len() + portal.bytes() + 256).sum(), "portals")
     }
 
     fn statement(&self, name: &str) -> Result<Prepared, Report> {

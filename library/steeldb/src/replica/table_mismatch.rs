@@ -1,5 +1,5 @@
-//! Diagnoses tables that do not fit their group's history. The library passes on only the text of an error, so the
-//! diagnosis is recorded separately.
+//! Diagnoses tables whose commits do not match those that their group has ordered. `replicated-service` passes on only
+//! the text of an error, so the diagnosis is recorded separately.
 
 use std::fmt;
 use std::sync::Arc;
@@ -14,27 +14,28 @@ const UNORDERED: &str = "its tables have commits that the group has not ordered.
 
 /// Why a replica's tables do not fit the history of its group.
 #[derive(Debug)]
-pub enum Unfit {
+pub enum TableMismatch {
     Behind,
     Ahead,
     Foreign,
     OtherCommits,
     /// An earlier start found commits that the group lacks, and this start has not compared the tables.
     Noted,
-    /// The order has passed the position of the tables' last entry without producing that entry.
+    /// The replica has executed the ordered operations beyond the position of its commit log's last entry, and none of
+    /// them produced that entry.
     Unordered,
     /// A commit of the other members does not apply to these tables, for the given reason.
     OtherRows(String),
 }
 
-impl Unfit {
+impl TableMismatch {
     /// Whether these tables may hold the only copy of some commits.
     pub const fn has_other_commits(&self) -> bool {
         matches!(self, Self::Foreign | Self::OtherCommits | Self::Unordered)
     }
 }
 
-impl fmt::Display for Unfit {
+impl fmt::Display for TableMismatch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Behind => f.write_str("the database is behind the checkpoint"),
@@ -53,7 +54,7 @@ impl fmt::Display for Unfit {
     }
 }
 
-impl std::error::Error for Unfit {}
+impl std::error::Error for TableMismatch {}
 
 /// What a replica has found out about its tables. Clones share the findings.
 #[derive(Clone, Default)]
@@ -64,18 +65,20 @@ pub struct Diagnosis {
 
 impl Diagnosis {
     pub fn note(&self, error: &anyhow::Error) {
-        let is_unfit = error.downcast_ref::<Unfit>().is_some_and(|it| !matches!(it, Unfit::Unordered));
+        let is_unfit = error.downcast_ref::<TableMismatch>().is_some_and(|it| !matches!(it, TableMismatch::Unordered));
         let is_damaged = error.downcast_ref::<Report>().is_some_and(Report::is_damage);
         self.needs_copy.fetch_or(is_unfit || is_damaged, Ordering::SeqCst);
     }
 
-    /// Records the position of the tables' last entry, and that of the last entry that the order has produced.
+    /// Records the position of the last entry in the tables' commit log, and that of the last entry that the ordered
+    /// operations executed so far have produced.
     pub fn note_positions(&self, version: u64, stored: u64) {
         self.is_ahead.store(version > stored, Ordering::Relaxed);
     }
 
-    /// The health problem while the tables are ahead of the order, and so give no snapshots. That normally passes after
-    /// a start or a state transfer, but an idle group executes nothing that would show whether it does.
+    /// The health problem while the tables are ahead of the ordered operations executed so far, and so cannot give new
+    /// transactions a snapshot. That normally passes after a start or a state transfer, but an idle group executes
+    /// nothing that would show whether it does.
     pub fn trouble(&self) -> Option<&'static str> {
         self.is_ahead.load(Ordering::Relaxed).then_some(UNORDERED)
     }
@@ -104,12 +107,12 @@ mod tests {
     #[test]
     fn unfit_tables_are_known_by_the_type_of_the_error_and_not_by_its_text() {
         for (error, is_unfit) in [
-            (anyhow!(Unfit::Behind.to_string()), false),
-            (anyhow!(Unfit::Behind).context("cannot restore"), true),
-            (anyhow!(Unfit::Unordered), false),
+            (anyhow!(TableMismatch::Behind.to_string()), false),
+            (anyhow!(TableMismatch::Behind).context("cannot restore"), true),
+            (anyhow!(TableMismatch::Unordered), false),
             (anyhow!(Report::new("57P01", "terminating connection")), false),
             (anyhow!(Report::new("XX001", "invalid page")).context("cannot write"), true),
-            (anyhow!("no entry").context(Unfit::Foreign), true),
+            (anyhow!("no entry").context(TableMismatch::Foreign), true),
         ] {
             let diagnosis = Diagnosis::default();
             diagnosis.note(&error);
