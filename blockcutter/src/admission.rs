@@ -1,12 +1,12 @@
 //! Validation of a request body before a replica accepts it.
 //!
-//! There are two checks. Both run in parallel, before everything else. [`check`] needs no state: no correct client
-//! sends a body that fails it, and no correct replica forwards one. [`validate`] also verifies that the channel's
-//! configuration permits the content, under the config sequence that the body names. A replica does not store a body
-//! that fails, so it never acknowledges it, proposes it or votes for it. A body that names an outdated sequence is
-//! validated when it is executed, because an acknowledgement cannot be withdrawn. A command that is too costly to read
-//! passes too, and is skipped when it is executed: see `level/cost.rs`. From level 5 on, a member's vote to open a
-//! channel passes unread, because its block matters only once a quorum has voted for it.
+//! There are two checks. Both run on many bodies in parallel, before the consensus sees them. [`check`] needs no state:
+//! no correct client sends a body that fails it, and no correct replica forwards one. [`validate`] also verifies that
+//! the channel's configuration permits the content, under the config sequence that the body names. A replica does not
+//! store a body that fails, so it never acknowledges it, proposes it or votes for it. A body that names an outdated
+//! sequence is validated when it is executed, because an acknowledgement cannot be withdrawn. A command that is too
+//! costly to read passes too, and is skipped when it is executed: see `level/cost.rs`. From rule level 5 on, a member's
+//! vote to open a channel passes unread, because its block matters only once a quorum has voted for it.
 //!
 //! The ordering application validates each envelope again when it executes it: an ordered envelope must be well formed
 //! even if another node admitted it.
@@ -56,7 +56,8 @@ pub fn check(body: &Bytes, origin: Client) -> Result<(), CommandReject> {
 #[derive(Clone, Debug, Default)]
 pub struct Rules {
     pub(crate) configurations: Arc<Configurations>,
-    /// The last config sequence of each channel that has moved and left only a tombstone.
+    /// The last config sequence of each channel that has moved to another group, and whose configuration this group has
+    /// dropped.
     pub(crate) moved: BTreeMap<ChannelId, u64>,
     pub(crate) stretches: BTreeMap<ChannelId, Stretch>,
     pub(crate) closings: Closings,
@@ -76,20 +77,22 @@ impl Rules {
         self.level
     }
 
-    /// The part of the channel's chain that the group had ordered when these rules were taken from its state.
+    /// The part of the channel's chain that the group had ordered when these `Rules` were copied from the group's
+    /// state.
     #[must_use]
     pub fn stretch(&self, channel: &ChannelId) -> Option<Stretch> {
         self.stretches.get(channel).copied()
     }
 
-    /// See [`crate::Ordering::closings`].
+    /// The channel names under which the group has closed a chain, or has votes to close one.
     #[must_use]
     pub const fn closings(&self) -> &Closings {
         &self.closings
     }
 
     /// Whether the group can order the command's envelopes, or this node can pass them on to a later group. If not,
-    /// their frontend has missed that the chain left this group, and must get no acknowledgement.
+    /// their frontend has missed that the channel moved to other consenters or was closed, and must get no
+    /// acknowledgement.
     ///
     /// `keeps` says whether the node still orders a moved channel in a later group. `has_left` says whether the node
     /// knows that the chain has left, which the group's state does not show after a disaster recovery.
@@ -107,8 +110,8 @@ impl Rules {
             && self.stretch(channel).is_none_or(|it| if it.is_moved { keeps(channel) } else { !has_left(channel) })
     }
 
-    /// Whether the config sequence that a request names is in force or has been. `sequence` includes the channel's
-    /// base.
+    /// Whether the config sequence that a request names is in force or has been. `sequence` includes the offset that
+    /// requests add once an earlier chain of this name was closed.
     #[must_use]
     pub fn has_reached(&self, channel: &ChannelId, sequence: u64) -> bool {
         let in_force = self.configurations.get(channel).map(|config| config.sequence());
@@ -116,8 +119,8 @@ impl Rules {
         sequence.checked_sub(self.closings.base(channel)).is_none_or(|sequence| in_force >= Some(sequence))
     }
 
-    /// Checks the form of a request body, and that the configurations permit its content. Without `members`, every
-    /// command that raises the level is rejected.
+    /// Checks the form of a request body, and that the configurations permit its content. `members` has the keys to
+    /// verify consents to a new rule level; without it, every command that raises the level is rejected.
     ///
     /// # Errors
     /// The first defect of the body, or [`Objection::Ahead`] if it cannot be validated here yet.
@@ -205,7 +208,8 @@ impl Rules {
             if !self.has_reached(&channel, sequence) {
                 return Err(Objection::Ahead { channel, sequence });
             }
-            // Envelopes of a closed chain are skipped, and those of a moved one are validated by its present group.
+            // Validate nothing for a chain that was closed, because its envelopes are skipped. Nor for a channel that
+            // has moved, because its new group validates the envelopes.
             let sequence = sequence.checked_sub(self.closings.base(&channel));
             if let Some(sequence) = sequence.filter(|_| !self.moved.contains_key(&channel)) {
                 parts.push((channel, sequence, what));
@@ -284,13 +288,13 @@ pub enum CommandReject {
         index: usize,
         reject: EnvelopeReject,
     },
-    /// A command that only replicas may send.
+    /// A frontend sent a command that only replicas may send, or the group's rule level does not allow the command.
     #[error("a frontend may only have envelopes ordered")]
     NotAllowed,
-    /// A command to raise the level lacks a member's valid consent.
+    /// A command to raise the group's rule level lacks a member's valid signed consent.
     #[error("not all members have consented to the level")]
     Consents,
-    /// The block cannot open this channel.
+    /// The config block in a vote to open this channel is not valid for the channel.
     #[error("block to open channel {channel} with: {reject}")]
     Genesis { channel: ChannelId, reject: Box<ConfigBlockReject> },
 }
@@ -322,7 +326,8 @@ pub enum EnvelopeReject {
     /// The CONFIG envelope does not yield the next configuration.
     #[error(transparent)]
     Config(#[from] Box<ConfigTransactionReject>),
-    /// The group's level is too low for the CONFIG envelope, for example because it brings the first group mark.
+    /// The group's rule level is too low for the CONFIG envelope, for example because the update adds the channel's
+    /// first group mark (an orderer capability that is part of the group's id).
     #[error("the update needs a higher level, as the first group mark of a channel needs level {}", Level::GROUP_MARKS)]
     FirstMark,
 }

@@ -1,11 +1,12 @@
 //! Speculative execution: computes the next blocks before their batches are decided.
 //!
 //! Two copies of the state exist. One executes only decisions; everything durable comes from it. The other executes
-//! tentative deliveries, and only its blocks are used. They are the final blocks unless the regency ends too early. A
-//! rollback drops the whole copy, so it cannot miss a part of the state, such as the open cut.
+//! tentative deliveries, and only its blocks are used. They are the final blocks unless the leader is replaced before
+//! the decision. A rollback drops the whole copy, so it cannot miss a part of the state, such as the envelopes that
+//! wait for the next block.
 //!
 //! An undo log would have to cover everything that a batch can ever change. The copy shares the full pages of the
-//! de-duplication memory. It costs their index again, and about a microsecond for each envelope.
+//! digests that are kept to detect duplicates. It costs their index again, and about a microsecond for each envelope.
 
 use mod_smart::{InstanceId, Tentative};
 
@@ -15,16 +16,18 @@ use crate::output::{CutBlock, Output};
 /// The speculative copy of the ordering state.
 #[derive(Clone, Debug, Default)]
 pub struct Ahead {
-    /// The copy, with the last instance that it executed. `None` while nothing is executed speculatively.
+    /// The speculative copy of the state, with the last instance that it executed. `None` while nothing is executed
+    /// speculatively.
     copy: Option<(Ordering, InstanceId)>,
-    /// The last decision that was executed, if one was since the state was last replaced.
+    /// The last decided instance that was executed. `None` if none was since the start, or since a snapshot replaced
+    /// the state.
     delivered: Option<InstanceId>,
 }
 
 impl Ahead {
-    /// Executes a tentative batch, given the state after the last decision. Returns the blocks that the batch
-    /// completes. A batch that changes a configuration or opens a channel must wait for its decision, and so must all
-    /// later batches.
+    /// Speculatively executes a batch that is not decided yet, given the state after the last decision. Returns the
+    /// blocks that the batch completes. A batch that changes a configuration or opens a channel must wait for its
+    /// decision, and so must all later batches.
     pub fn execute(&mut self, decided: &Ordering, tentative: &Tentative) -> Vec<CutBlock> {
         let follows = |last: InstanceId| last.next() == tentative.instance;
         let mut ordering = match self.copy.take() {
@@ -45,7 +48,8 @@ impl Ahead {
             _ => None,
         });
         let blocks: Vec<CutBlock> = blocks.collect();
-        // The speculative and the decided state build equal pages of digests, most of their memory. Keep one copy.
+        // Both states build equal pages of the envelope digests that detect duplicates, and these are most of their
+        // memory. Let the speculative state share the decided state's pages.
         for block in &blocks {
             if let Some((ours, theirs)) = ordering.chains.get_mut(&block.channel).zip(decided.chain(&block.channel)) {
                 ours.ordered.share_with(&theirs.ordered);
@@ -55,7 +59,8 @@ impl Ahead {
         blocks
     }
 
-    /// Records that a decision was executed. The copy is kept if it has executed that instance.
+    /// Records that a decision was executed. The speculative copy of the state is kept only if it has already executed
+    /// that instance.
     pub fn on_delivered(&mut self, instance: InstanceId) {
         self.delivered = Some(instance);
         self.copy.take_if(|(_, last)| *last < instance);
@@ -66,7 +71,7 @@ impl Ahead {
         self.copy = None;
     }
 
-    /// Resets the copy after the decided state was replaced.
+    /// Drops the speculative copy of the state, after a snapshot replaced the decided state.
     pub fn on_restored(&mut self) {
         *self = Self::default();
     }

@@ -1,8 +1,9 @@
 //! The replicated state of one channel's chain of blocks.
 //!
-//! Invariants: the next block has the number after the tip's. Time-to-cut votes are recorded only while a cut is open,
-//! and only for its number. Every envelope is added to the de-duplication memory when it enters a cut. A config block
-//! is the last block cut under the previous configuration, and the first to name itself as last config.
+//! A *cut* is the envelopes that become one block. Invariants: the next block has the number after the tip's.
+//! Time-to-cut votes are recorded only while a cut is open, and only for its number. Every envelope is added to the
+//! de-duplication memory when it enters a cut. A config block is the last block cut under the previous configuration,
+//! and the first to name itself as last config.
 //!
 //! Sources: `fabric-channel/CONTRACT.md#block-hashes`, `fabric-channel/CONTRACT.md#block-metadata`,
 //! `fabric-channel/CONTRACT.md#block-signatures`, `fabric-channel/CONTRACT.md#block-cutting`; cuts by time,
@@ -33,7 +34,7 @@ use crate::ordered::{EnvelopeDigest, OrderedDigests, RecentShare};
 use crate::output::{CutBlock, SkipReason};
 use crate::update_rule;
 
-/// One channel's tip, configuration and open cut.
+/// One channel's last block, its configuration, and the envelopes that wait for its next block.
 #[derive(Clone, Debug)]
 pub struct Chain {
     pub(crate) channel: ChannelId,
@@ -48,24 +49,26 @@ pub struct Chain {
     pub(crate) cutter: Cutter<Bytes>,
     pub(crate) cut_voters: Voters,
     pub(crate) ordered: OrderedDigests,
-    /// How many of the group's newest envelopes belong to this channel. It remembers at least that many digests.
+    /// How many of the group's newest envelopes belong to this channel. The channel keeps at least that many digests to
+    /// detect duplicates.
     pub(crate) share: RecentShare,
     /// Whether the last config block moved the channel to other nodes. This group then orders nothing more for it.
     pub(crate) is_moved: bool,
-    /// The instance that opened the channel or cut its last block. Not part of the state at level 1.
+    /// The consensus instance that opened the channel or cut its last block. Tells which channels are idle. Not part of
+    /// the state at rule level 1.
     pub(crate) active_at: InstanceId,
 }
 
-/// A cut that may still grow.
+/// The envelopes that are ordered and wait to become the next block, which may still grow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OpenCut {
-    /// The number of the block that it will become.
+    /// The number of the block that the waiting envelopes will become.
     pub number: u64,
-    /// How many envelopes it holds, at least one.
+    /// How many envelopes wait for the block, at least one.
     pub envelopes: usize,
-    /// The total size of their payloads and signatures.
+    /// The total size of the waiting envelopes' payloads and signatures.
     pub bytes: u64,
-    /// How long it may stay open.
+    /// How long the envelopes may wait before the block is cut: the channel's batch timeout.
     pub timeout: Duration,
 }
 
@@ -78,7 +81,7 @@ impl Chain {
     }
 
     /// Continues a chain that other nodes ordered up to this tip. Shares the memory of the last config block. `ordered`
-    /// is the initial de-duplication memory.
+    /// holds the digests of the chain's last envelopes, so that they are not ordered again.
     #[must_use]
     pub fn take_up(last_config: &ConfigBlock, tip: Tip, ordered: OrderedDigests) -> Self {
         Self {
@@ -97,8 +100,8 @@ impl Chain {
         }
     }
 
-    /// A copy that keeps only the configuration. The snapshot decoder fills in the de-duplication memory, the tip and
-    /// the open cut.
+    /// A copy that keeps only the configuration. The snapshot decoder fills in the digests of recent envelopes, the
+    /// last block and the envelopes that wait for the next block.
     pub(crate) fn clone_config_only(&self) -> Self {
         Self {
             channel: self.channel.clone(),
@@ -152,7 +155,7 @@ impl Chain {
         self.is_moved
     }
 
-    /// The open cut, if there is one.
+    /// The envelopes that wait to become the next block, if there are any.
     #[must_use]
     pub fn open_cut(&self) -> Option<OpenCut> {
         self.cutter.is_open().then(|| OpenCut {
@@ -163,8 +166,9 @@ impl Chain {
         })
     }
 
-    /// Executes an ordinary envelope that was admitted under this config sequence. If the sequence is still in force, a
-    /// quorum has verified that the envelope is permitted. Otherwise it is validated now. The rules are those of level 1.
+    /// Executes an ordinary envelope that was admitted under this config sequence, by the rules of `level`, and returns
+    /// the blocks that it completes. If the sequence is still in force, a quorum has verified that the envelope is
+    /// permitted. Otherwise it is validated now.
     ///
     /// # Errors
     /// The envelope is larger than the channel allows, is a duplicate, or is no longer permitted; or the channel has
@@ -183,13 +187,14 @@ impl Chain {
         Ok(blocks)
     }
 
-    /// Whether the envelope with this digest was ordered recently, into a block or into the open cut.
+    /// Whether the envelope with this digest was ordered recently, into a block or among those that wait for the next
+    /// block.
     pub fn has_ordered(&self, digest: &EnvelopeDigest) -> bool {
         self.ordered.contains(digest)
     }
 
-    /// Like [`Self::on_envelope`], for a caller that has the envelope's digest. The caller must [link](Self::link) the
-    /// blocks, and [copy](Self::copy_newest) the envelopes that stay in the open cut.
+    /// Like [`Self::on_envelope`], for a caller that has the envelope's digest. The caller must fill in the blocks'
+    /// hashes with [`Self::link`], and [copy](Self::copy_newest) the envelopes that still wait for a block.
     pub(crate) fn on_envelope_with_digest(
         &mut self,
         level: Level,
@@ -218,16 +223,18 @@ impl Chain {
         Ok(self.number_all(at, split(level, cuts)))
     }
 
-    /// Copies the last `count` envelopes of the open cut, so that they do not keep their request's body in memory.
+    /// Copies the last `count` envelopes that wait for the next block, so that they do not keep their request's body in
+    /// memory.
     pub(crate) fn copy_newest(&mut self, count: usize) {
         for envelope in self.cutter.newest_mut(count) {
             *envelope = Bytes::copy_from_slice(envelope);
         }
     }
 
-    /// Executes a CONFIG envelope that updates this config sequence. The configuration is always recomputed from the
-    /// update, because a wrong one would stop every peer. The open cut is closed and the envelope becomes a block of
-    /// its own. The new batch size and timeout apply after that block. The rules are those of level 1.
+    /// Executes a CONFIG envelope that updates this config sequence, by the rules of `level`. The configuration is
+    /// always recomputed from the update, because a wrong one would stop every peer. The waiting envelopes are cut into
+    /// a block, and the CONFIG envelope becomes a block of its own. The new batch size and timeout apply after that
+    /// block.
     ///
     /// # Errors
     /// The envelope is a duplicate or does not yield the channel's next configuration, or the channel has moved. The
@@ -268,11 +275,11 @@ impl Chain {
         Ok(blocks)
     }
 
-    /// Counts a replica's time-to-cut vote for this block number. The block is cut at `f + 1` votes, when one voter
-    /// must be correct. The caller must [link](Self::link) the blocks.
+    /// Counts a replica's vote that the batch timeout of block `number` has expired. The block is cut at `f + 1` votes,
+    /// when one voter must be correct. The caller must fill in the blocks' hashes with [`Self::link`].
     ///
     /// # Errors
-    /// The number is not the open one.
+    /// No envelopes wait for a block with this number.
     pub(crate) fn count_cut_vote(
         &mut self,
         level: Level,
@@ -302,8 +309,8 @@ impl Chain {
         if self.ordered.insert_keeping(digest, self.share.digests_kept()) { Ok(()) } else { Err(SkipReason::Duplicate) }
     }
 
-    /// Fills in the hashes of the oldest block that lacks them. The tip's hash is valid again once all blocks are
-    /// linked.
+    /// Fills in the hashes of `block`, which must be the oldest that was cut without them. The chain's `tip` has the
+    /// right hash again once all such blocks are done.
     pub(crate) fn link(&mut self, block: &mut CutBlock, data_hash: [u8; 32]) {
         let previous_hash = self.tip.header_hash;
         block.header.previous_hash = Bytes::copy_from_slice(&previous_hash);
@@ -323,8 +330,8 @@ impl Chain {
     }
 
     /// Makes the next block from this data, without its hashes. The signed metadata names the instance that completed
-    /// the block, so that tentative signatures cannot be combined with signatures over the same header from another
-    /// instance.
+    /// the block, so that signatures made before the decision cannot be combined with signatures over the same header
+    /// from another instance.
     fn number(&mut self, at: InstanceId, data: Vec<Bytes>) -> CutBlock {
         assert!(!data.is_empty(), "an empty block");
         self.tip.number = self.next_number();
@@ -342,8 +349,8 @@ impl Chain {
         }
     }
 
-    /// Verifies a CONFIG envelope, and that its block fits the size limit. The block number is unknown until the open
-    /// cut is closed, so the number with the longest encoding is used.
+    /// Verifies a CONFIG envelope, and that its block fits the size limit. The block number is unknown until the
+    /// waiting envelopes are cut, so the number with the longest encoding is used.
     fn next_config(&self, envelope: &Envelope) -> Result<Arc<ChannelConfig>, SkipReason> {
         let config = config_transaction::verify_ordered(&self.config, envelope).map_err(EnvelopeReject::from)?;
         let hash = Bytes::copy_from_slice(&self.tip.header_hash);
@@ -352,8 +359,8 @@ impl Chain {
         Ok(config)
     }
 
-    /// Marks the block just cut as a config block and puts its configuration in force. If the channel moves, the
-    /// de-duplication memory is dropped here: the next group keeps it.
+    /// Marks the block just cut as a config block and puts its configuration in force. If that moves the channel to
+    /// other consenters, drops the digests that detect duplicates, because the next group keeps them.
     fn enter_config(&mut self, config: Arc<ChannelConfig>, block: &mut CutBlock) {
         let number = block.header.number;
         block.is_config = true;
@@ -370,8 +377,8 @@ impl Chain {
     }
 }
 
-/// Applies [`update_rule`] when an update is executed. Members do not apply it before they vote: while the level is
-/// being raised, they would disagree on whether to hold the request.
+/// Refuses an ordered config update that would stop its channel ([`update_rule`]). Members do not apply this check
+/// before they vote: while the group's rule level is being raised, they would disagree on whether to hold the request.
 fn check_effect(current: &ChannelConfig, next: &ChannelConfig) -> Result<(), EnvelopeReject> {
     update_rule::check(current, next).map_err(|refusal| {
         let why = ConfigError::NotAConfigBlock(format!("level {} refuses it, because {refusal}", Level::GUARDED));

@@ -18,7 +18,8 @@ use crate::command::Command;
 #[derive(Clone, Debug, Default)]
 pub struct Closings(pub(crate) Arc<BTreeMap<ChannelId, Closing>>);
 
-/// The sequence base and the pending closing votes of one channel name.
+/// The state of one channel name: the offset that requests add to its config sequences because earlier chains of that
+/// name were closed, and the pending votes to close the present chain.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Closing {
     pub(crate) base: u64,
@@ -27,13 +28,15 @@ pub(crate) struct Closing {
 }
 
 impl Closings {
-    /// What requests add to the config sequences of this channel.
+    /// The offset that requests add to this channel's config sequences. It is 0 unless an earlier chain of the same
+    /// name was closed, and keeps that chain's requests out of the present one.
     #[must_use]
     pub fn base(&self, channel: &ChannelId) -> u64 {
         self.0.get(channel).map_or(0, |closing| closing.base)
     }
 
-    /// The channels whose sequence base is not 0, each with its base.
+    /// The channel names under which a chain was closed, each with the offset that requests add to its config
+    /// sequences.
     pub fn bases(&self) -> impl Iterator<Item = (&ChannelId, u64)> {
         self.0.iter().map(|(channel, closing)| (channel, closing.base)).filter(|(_, base)| *base > 0)
     }
@@ -49,14 +52,14 @@ impl Closings {
         self.0.keys().filter(move |channel| self.voters(channel).contains(member))
     }
 
-    /// Whether nothing has changed since one was cloned from the other.
+    /// Whether `self` and `other` are clones of one value, and neither has changed since.
     #[must_use]
     pub fn is_same(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
     }
 
-    /// Subtracts the channel's base from the command's config sequence, which gives the sequence within the present
-    /// chain.
+    /// Subtracts from the command's config sequence the offset for earlier, closed chains of the channel's name. That
+    /// gives the sequence within the present chain.
     ///
     /// # Errors
     /// The channel, if the command is for a chain that is closed.

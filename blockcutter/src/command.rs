@@ -34,10 +34,10 @@ pub enum Command {
         /// A marshalled CONFIG envelope.
         envelope: Bytes,
     },
-    /// A time-to-cut vote: the sender's timer for the open cut has fired. Replicas only.
+    /// A vote to cut a block, because the sender's batch timer for it has fired. Replicas only.
     CutAfterTimeout {
         channel: ChannelId,
-        /// The block that the open cut is to become.
+        /// The number of the block to cut.
         number: u64,
     },
     /// A vote to open a channel that the sender's administrator has joined. Replicas only.
@@ -53,7 +53,8 @@ pub enum Command {
         config_block: Bytes,
         /// The last block of the existing chain.
         tip: Tip,
-        /// The digests of the last ordered envelopes, oldest first: the initial de-duplication memory.
+        /// The digests of the last ordered envelopes, oldest first: the new group starts with them, to detect
+        /// duplicates.
         ordered: Vec<EnvelopeDigest>,
     },
     /// The sender transfers leadership to another replica. Only the leader of the regency may send it.
@@ -63,18 +64,20 @@ pub enum Command {
         /// The replica that is to lead next.
         to: ReplicaId,
     },
-    /// All members consent to the rules of a later level. Replicas only.
+    /// Raise the group's rule level (the version of its rules), with the consent of all members. Replicas only.
     RaiseLevel {
         level: Level,
         /// The members' signatures, in the order of the view: see [`Level::consent`].
         consents: Vec<Bytes>,
     },
-    /// A member's vote on [closing](crate::closing) a chain. Replicas only, and the only command of its body.
+    /// A member's vote on [closing](crate::closing) a chain that no member holds any more, so that its name can be
+    /// reused. Replicas only, and the only command of its body.
     CloseChain {
         channel: ChannelId,
-        /// The channel's sequence base when the vote was cast, so that a late vote does not count against a later chain.
+        /// The offset of the channel's config sequences when the vote was cast. It rises with each chain closed under
+        /// this name, so a late vote does not count against a later chain.
         base: u64,
-        /// False withdraws the member's vote.
+        /// `true` votes to close the chain, and `false` withdraws the member's vote.
         closes: bool,
     },
 }
@@ -203,8 +206,8 @@ pub fn is_closing_vote(body: &[u8]) -> bool {
     body.first() == Some(&CLOSE_CHAIN)
 }
 
-/// Reads the rest of a body as one closing vote. Every release skips a body that has a closing vote beside another
-/// command, so accepting such a body would need a level.
+/// Reads the rest of a body as one vote to close a chain. Every release skips a body that has such a vote beside
+/// another command, so accepting such a body would change the replicated rules and need a new level.
 fn read_closing_vote(mut reader: Reader) -> Result<Command, CommandError> {
     let vote = Command::CloseChain { channel: read_channel(&mut reader)?, base: reader.u64()?, closes: reader.bool()? };
     reader.finish()?;

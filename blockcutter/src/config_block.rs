@@ -48,15 +48,16 @@ pub enum ConfigBlockReject {
     /// A channel opens with block 0.
     #[error("the block has number {0}, a channel opens with block 0")]
     NotTheFirst(u64),
-    /// A chain cannot be taken up before its last config block, or at block 0, where it would begin.
+    /// A group cannot continue an existing chain from a block before the chain's last config block. Nor from block 0:
+    /// such a channel opens with its genesis block.
     #[error("a chain that is at block {tip} cannot be taken up with config block {number}")]
     OtherTip {
         /// The number of the config block.
         number: u64,
-        /// The number of the last block.
+        /// The number of the block from which the group was to continue the chain.
         tip: u64,
     },
-    /// The list of the last ordered envelopes holds a digest twice.
+    /// In a vote to continue an existing chain, the list of the last ordered envelopes holds a digest twice.
     #[error("an envelope is named twice among those ordered last")]
     OrderedTwice,
     /// Block 0 has a previous hash.
@@ -65,7 +66,8 @@ pub enum ConfigBlockReject {
     /// The header does not belong to the data.
     #[error("the data hash in the header is not that of the data")]
     DataHash,
-    /// The block has group marks, and the group that is asked to open it has none.
+    /// The block has group marks (orderer capabilities that are part of a group's id), and the group that is asked to
+    /// open the channel has none.
     #[error("the block has group marks, so it belongs to another ordering group")]
     GroupMarks,
 }
@@ -161,7 +163,7 @@ pub(crate) fn check_length(encoded: &Bytes) -> Result<(), ConfigBlockReject> {
     if bytes > CONFIG_BLOCK_BYTES_MAX { Err(ConfigBlockReject::TooLong { bytes }) } else { Ok(()) }
 }
 
-/// How long a cut may stay open under this configuration.
+/// How long ordered envelopes may wait under this configuration before their block is cut.
 ///
 /// On a channel of type BFT, Fabric uses `RequestBatchMaxInterval` and ignores `BatchTimeout`. An operator may have set
 /// either as the longest wait, so the shorter one applies there (`fabric-channel/CONTRACT.md#block-cutting`).

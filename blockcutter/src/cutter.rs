@@ -1,8 +1,9 @@
 //! Fabric's block cutting rules as one decision table.
 //!
-//! The table is [`row`]. It follows `fabric-channel/CONTRACT.md#block-cutting`. The cutter has no clock: a cut by time
-//! is an event like any other. Fabric's batch timer needs no state here, because it runs exactly while a cut is open:
-//! it starts when a cut opens, and an overflow leaves the next cut open and the timer running.
+//! A *cut* is the envelopes that become one block; it is *open* while it may still grow. The table is [`row`]. It
+//! follows `fabric-channel/CONTRACT.md#block-cutting`. The cutter has no clock: a cut by time is an event like any
+//! other. Fabric's batch timer needs no state here, because it runs exactly while a cut is open: it starts when a cut
+//! opens, and an overflow leaves the next cut open and the timer running.
 //!
 //! `max_message_count` entries complete a cut (zero acts as one). A cut of more than one entry stays within
 //! `preferred_max_bytes`. `absolute_max_bytes` applies at admission, not here.
@@ -12,7 +13,7 @@
 
 use fabric_channel::BatchSize;
 
-/// The open cut of one channel. `T` is what a block's data is made of.
+/// Fabric's block cutter for one channel. Holds the envelopes that wait for the next block, as values of type `T`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cutter<T> {
     open: Vec<T>,
@@ -34,21 +35,21 @@ pub enum Arrival {
     Timeout,
 }
 
-/// The cutter's reaction to an [`Arrival`]. Closing an empty cut does nothing.
+/// What the block cutter does on an [`Arrival`]. If no envelope waits, cutting makes no block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Row {
-    /// Close the open cut; the new entry becomes a block of its own.
+    /// Cut the waiting envelopes into a block. The new envelope becomes a block of its own.
     StandAlone,
-    /// Close the open cut; the new entry opens the next one.
+    /// Cut the waiting envelopes into a block. The new envelope waits for the next block.
     CutThenJoin,
-    /// Add the new entry to the open cut.
+    /// Add the new envelope to those that wait for the next block.
     Join,
-    /// Close the open cut; there is no new entry.
+    /// Cut the waiting envelopes into a block. There is no new envelope.
     Cut,
 }
 
-/// The decision table. The first matching row applies. An entry that brings a cut to `max_message_count` also completes
-/// it.
+/// Fabric's block cutting rules as a decision table. The first matching row applies. An envelope that brings the
+/// waiting ones to `max_message_count` also completes the block.
 ///
 /// | arrives  | size              | open bytes + size | row           |
 /// |----------|-------------------|-------------------|---------------|
@@ -75,7 +76,7 @@ impl<T> Cutter<T> {
         Self { open: Vec::new(), bytes: 0, batch_size }
     }
 
-    /// A cutter in which these entries, given with their sizes, are open already.
+    /// A cutter in which these envelopes, given with their sizes, already wait for the next block.
     #[must_use]
     pub fn resume(batch_size: BatchSize, open: Vec<(u64, T)>) -> Self {
         let bytes = open.iter().map(|(size, _)| size).sum();
@@ -92,35 +93,35 @@ impl<T> Cutter<T> {
         self.apply(Arrival::Config, Some((0, item)))
     }
 
-    /// The batch timeout expired: closes the open cut.
+    /// The batch timeout expired: cuts the waiting envelopes into a block.
     pub fn on_timeout(&mut self) -> Cuts<T> {
         self.apply(Arrival::Timeout, None)
     }
 
-    /// Applies another batch size from the next event on. The open cut is unchanged.
+    /// Applies another batch size from the next event on. The envelopes that wait for the next block stay.
     pub fn set_batch_size(&mut self, batch_size: BatchSize) {
         self.batch_size = batch_size;
     }
 
-    /// The entries of the open cut, in order.
+    /// The envelopes that wait for the next block, in order.
     #[must_use]
     pub fn open(&self) -> &[T] {
         &self.open
     }
 
-    /// The newest `count` entries of the open cut, or all if it has fewer.
+    /// The newest `count` envelopes that wait for the next block, or all if there are fewer.
     pub(crate) fn newest_mut(&mut self, count: usize) -> &mut [T] {
         let first = self.open.len().saturating_sub(count);
         &mut self.open[first..]
     }
 
-    /// The total size of the open cut.
+    /// The total size of the envelopes that wait for the next block.
     #[must_use]
     pub const fn open_bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// Whether a cut is open. Fabric's batch timer runs exactly then.
+    /// Whether envelopes wait for the next block. Fabric's batch timer runs exactly then.
     #[must_use]
     pub fn is_open(&self) -> bool {
         !self.open.is_empty()

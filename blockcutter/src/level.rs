@@ -21,9 +21,9 @@
 //! without a block. One member has at most 1,000 votes for channels that never opened. One more clears them, and the
 //! member repeats those that it still wants.
 //!
-//! Releases without level 4 refuse every configuration with a group mark. So below it, members neither vote for the
-//! update that brings the first mark nor execute it. A channel that has a mark needs no level for later ones, because
-//! no such release can be in its group.
+//! Releases without level 4 refuse every configuration with a group mark, which is an orderer capability that is part
+//! of the group's id. So below level 4, members neither vote for the update that brings the first mark nor execute it.
+//! A channel that has a mark needs no level for later ones, because no such release can be in its group.
 
 pub(crate) mod cost;
 
@@ -31,7 +31,7 @@ use bytes::Bytes;
 use fabric_channel::{ChannelConfig, PublicKey, consenter_set, group_marks};
 use mod_smart::{GroupId, ReplicaId, View};
 
-/// A version of the rules. A group's level never decreases.
+/// A version of the rules by which a group computes its replicated state. A group's level never decreases.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Level(pub u16);
 
@@ -40,12 +40,14 @@ impl Level {
     pub const FIRST: Self = Self(1);
     /// From this level on a group garbage-collects old channels.
     pub const FORGETTING: Self = Self(2);
-    /// From this level on the state has a compact format.
+    /// From this level on the state has a compact snapshot format, in which unchanged config blocks and envelope
+    /// digests keep their chunks.
     pub const COMPACT: Self = Self(3);
-    /// From this level on an update may bring a channel its first group mark.
+    /// From this level on an update may bring a channel its first group mark: an orderer capability that is part of the
+    /// group's id.
     pub const GROUP_MARKS: Self = Self(4);
-    /// From this level on an update is skipped if its configuration shows that it would stop the channel, the name of
-    /// a channel can be used again, and its marks can be made portable.
+    /// From this level on an update is skipped if its configuration shows that it would stop the channel, the name of a
+    /// channel can be used again, and a channel's group marks can be given the portable form that stock Fabric accepts.
     pub const GUARDED: Self = Self(5);
     /// The highest level that this release can execute.
     pub const HIGHEST: Self = Self::GUARDED;
@@ -56,8 +58,9 @@ impl Level {
         Self::needed_by(current, next).is_none_or(|(needed, _)| self >= needed)
     }
 
-    /// The level that this update needs, and the feature that needs it. Only a channel's first group mark needs a
-    /// level: earlier releases refuse every mark, so none of them orders a channel that has one already.
+    /// The rule level that this update needs, and the feature that needs it. `None` if any level will do. Of a
+    /// channel's group marks (orderer capabilities that are part of the group's id), only the first needs a level:
+    /// earlier releases refuse every mark, so none of them orders a channel that has one already.
     #[must_use]
     pub fn needed_by(current: &ChannelConfig, next: &ChannelConfig) -> Option<(Self, &'static str)> {
         if group_marks::is_first_portable(current, next) {
@@ -77,7 +80,8 @@ impl Level {
         (Self::FIRST.0..=Self::HIGHEST.0).map(Self).rfind(is_vouched).unwrap_or(Self::FIRST)
     }
 
-    /// What a member signs with its pinned key to consent to this level.
+    /// The bytes that a member signs to consent to this level. It signs them with its pinned key, by which the channel
+    /// configuration identifies it.
     #[must_use]
     pub fn consent(self, group: GroupId, member: ReplicaId) -> Vec<u8> {
         [CONSENT_DOMAIN, &group.0, &member.0.to_be_bytes(), &self.0.to_be_bytes()].concat()
@@ -104,7 +108,7 @@ pub struct Members {
 }
 
 impl Members {
-    /// `pins` are the members' pinned keys, in the order of the view.
+    /// `pins` are the keys by which the channel configurations identify the members, in the order of the view.
     #[must_use]
     pub const fn new(group: GroupId, pins: Vec<PublicKey>) -> Self {
         Self { group, pins }
@@ -125,5 +129,6 @@ impl Members {
     }
 }
 
-/// The prefix of a signed consent. Pinned keys also sign protobuf messages, which never begin with a zero byte.
+/// The prefix of the bytes that a member signs to consent to a level. The same keys also sign protobuf messages, which
+/// never begin with a zero byte, so neither signature can pass for the other.
 const CONSENT_DOMAIN: &[u8] = b"\0consent to a level 1\0";

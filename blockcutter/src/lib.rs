@@ -1,9 +1,9 @@
 //! The replicated state machine of the ordering service: ordered commands in, chained blocks out.
 //!
 //! Every replica of an ordering group feeds the same bodies, in the same order, to an [`Ordering`] of its own and gets
-//! the same blocks. This crate therefore has no clock, no randomness, no I/O and no unordered map: a cut by time is an
-//! ordered command, and every replica skips an invalid body in the same way. The caller signs, stores and sends the
-//! blocks.
+//! the same blocks. This crate therefore has no clock, no randomness, no I/O and no unordered map: cutting a block
+//! after the batch timeout is an ordered command, and every replica skips an invalid body in the same way. The caller
+//! signs, stores and sends the blocks.
 //!
 //! Read in this order: [`command`], [`admission`], [`cutter`], [`chain`], [`ordering`], [`ahead`], [`timers`],
 //! [`snapshot`], [`level`], [`update_rule`]. `legacy.rs` lists how the lower levels differ.

@@ -26,7 +26,8 @@ pub(crate) enum Mode {
 #[derive(Clone, Debug)]
 pub(crate) struct Opening {
     pub(crate) block: ConfigBlock,
-    /// The tip and the de-duplication memory of an existing chain. `None` if the channel opens with its genesis block.
+    /// The last block of an existing chain, and the digests of its last envelopes for duplicate detection. `None` if
+    /// the channel opens with its genesis block.
     pub(crate) at_tip: Option<(Tip, OrderedDigests)>,
 }
 
@@ -37,24 +38,27 @@ pub struct Stretch {
     pub opened_at: Tip,
     /// The last block that the group cut.
     pub tip: Tip,
-    /// Whether the block at `tip` moved the channel to other nodes.
+    /// Whether the block at `tip` is a config block that moved the channel to other nodes.
     pub is_moved: bool,
 }
 
-/// The group marks that a channel may have when it opens.
+/// Which group marks (orderer capabilities that are part of a group's id) a channel may have when this group opens it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Marks {
     #[default]
     Any,
-    /// No marks: the group's id has none, so a member may run a release that cannot read them.
+    /// The channel may have no group mark. The group's id has none, so a member may run a release that cannot read
+    /// them.
     None,
-    /// Any marks, and configurations that earlier releases cannot read. The group's id keeps those releases out.
+    /// The channel may have any group mark, and a configuration that earlier releases cannot read. The group's id keeps
+    /// those releases out.
     AnyAndNewer,
 }
 
 impl Marks {
     pub(crate) fn admit(self, config: &ChannelConfig) -> Result<(), ConfigBlockReject> {
-        // A release that cannot read group marks still accepts portable ones, as Fabric does.
+        // Only marks that stock Fabric refuses count here. A release that cannot read group marks still accepts their
+        // portable form, as Fabric does.
         let is_marked = self == Self::None && config.orderer_capabilities().bars_fabric();
         if is_marked || (self != Self::AnyAndNewer && config.bars_earlier_releases()) {
             Err(ConfigBlockReject::GroupMarks)
@@ -65,7 +69,7 @@ impl Marks {
 }
 
 impl Mode {
-    /// The digest that the votes of a quorum must agree on.
+    /// The digest that the votes of a quorum must agree on for the channel to open.
     pub(crate) fn digest(&self) -> GenesisDigest {
         match self {
             Self::Genesis(genesis) => genesis_digest(genesis),

@@ -34,14 +34,14 @@ pub struct OpeningVotes {
 pub struct OpeningVote {
     pub channel: ChannelId,
     pub replica: ReplicaId,
-    /// The genesis block voted for. Different digests for one channel are a conflict that its administrators must
-    /// resolve.
+    /// The digest of the genesis block voted for. Different digests for one channel are a conflict that its
+    /// administrators must resolve.
     pub genesis: GenesisDigest,
 }
 
 impl OpeningVotes {
-    /// Records a vote and returns the replicas that voted for the same block. `None` if the replica has too many
-    /// outstanding votes.
+    /// Records a vote to open a channel, and returns the replicas that voted for the same block. `None` if the replica
+    /// has too many outstanding votes.
     pub fn on_vote(&mut self, vote: OpeningVote) -> Option<Voters> {
         let OpeningVote { channel, replica, genesis } = vote;
         let own = self.replicas.entry(replica).or_default();
@@ -67,8 +67,8 @@ impl OpeningVotes {
         });
     }
 
-    /// Drops all votes of a replica that has reached its limit. The replica repeats those that its administrator has
-    /// not withdrawn.
+    /// Drops all of a replica's votes to open channels, if it has [`OPENING_VOTES_PER_REPLICA_MAX`] of them. The
+    /// replica repeats those that its administrator has not withdrawn.
     pub(crate) fn make_space(&mut self, replica: ReplicaId) {
         if self.replicas.get(&replica).is_some_and(|votes| votes.len() >= OPENING_VOTES_PER_REPLICA_MAX) {
             self.replicas.remove(&replica);

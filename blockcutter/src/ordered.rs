@@ -1,10 +1,12 @@
 //! The de-duplication memory of one channel: its most recently ordered envelopes.
 //!
 //! A client's gateway may send one envelope through several frontends, and each of them submits it; only the first copy
-//! enters the chain. The memory holds the digests of the last [`ORDERED_DIGESTS_MAX`] ordered envelopes, or more in a busy
-//! channel from level 5 on, and evicts the oldest first. So it is replicated state of bounded size, equal on every replica.
+//! enters the chain. The memory holds the digests of the last [`ORDERED_DIGESTS_MAX`] ordered envelopes, or more in a
+//! busy channel from rule level 5 on, and evicts the oldest first. So it is replicated state of bounded size, equal on
+//! every replica.
 //!
-//! A single B-tree was tried: its memory accesses cost more than all else that delivery does to a small envelope.
+//! A single B-tree would be simpler, but its memory accesses cost more than all else that delivery does to a small
+//! envelope.
 
 mod runs;
 mod share;
@@ -24,13 +26,14 @@ pub type EnvelopeDigest = [u8; 32];
 #[derive(Clone, Debug, Default)]
 pub struct OrderedDigests {
     digests: Runs,
-    /// The ticket (running number) of the oldest digest; later digests have the following ones.
+    /// The running number of the oldest digest. Later digests have the following numbers, by which the index refers to
+    /// them.
     oldest: Ticket,
     index: Arc<Index>,
 }
 
 impl OrderedDigests {
-    /// Builds the memory from these digests, oldest first. `None` if a digest occurs twice.
+    /// Builds the set of recently ordered envelopes from these digests, oldest first. `None` if a digest occurs twice.
     pub(crate) fn of_distinct(digests: Vec<EnvelopeDigest>) -> Option<Self> {
         let mut ordered = Self::default();
         ordered.rebuild_index(digests.len());
@@ -91,7 +94,8 @@ impl OrderedDigests {
         (0..self.digests.len()).map(|place| self.digests.at(place))
     }
 
-    /// An empty memory whose first page begins with these evicted digests.
+    /// An empty set whose first page of storage begins with these evicted digests, so that a restored state has the
+    /// same pages as the original.
     pub(crate) fn after(evicted: &[EnvelopeDigest]) -> Self {
         Self { digests: Runs::after(evicted), ..Self::default() }
     }
@@ -100,8 +104,8 @@ impl OrderedDigests {
         &self.digests
     }
 
-    /// Drops the evicted digests, so that the first page begins with the oldest live digest. A memory that was restored
-    /// from a snapshot format without pages has that layout.
+    /// Drops the evicted digests, so that the first page of storage begins with the oldest live digest. A set that was
+    /// restored from a snapshot format without pages has that layout.
     pub(crate) fn drop_evicted(&mut self) {
         if self.digests.stored() > self.digests.len() {
             let mut digests = Runs::default();
@@ -110,7 +114,7 @@ impl OrderedDigests {
         }
     }
 
-    /// Saves memory by sharing each page that `other` has too.
+    /// Saves memory by sharing each page of digests that `other` has too.
     pub(crate) fn share_with(&mut self, other: &Self) {
         self.digests.share_with(&other.digests);
     }
@@ -134,8 +138,8 @@ impl PartialEq for OrderedDigests {
 
 impl Eq for OrderedDigests {}
 
-/// A hash index from digests to tickets. It is queried several times for every envelope, so a lookup should cost one
-/// memory access: a cache line that holds sixteen entries, half of which are in use on average.
+/// A hash index from envelope digests to their running numbers. It is queried several times for every envelope, so a
+/// lookup should cost one memory access: a cache line that holds sixteen entries, half of which are in use on average.
 ///
 /// A malicious client can grind digests that collide. A digest whose bucket is full goes into a tree, so the worst case
 /// is a tree lookup.
@@ -156,7 +160,7 @@ struct Bucket([u32; BUCKET_ENTRIES]);
 type Ticket = u32;
 
 impl Index {
-    /// The number of digests at which the index grows.
+    /// The number of digests at which the hash index is rebuilt with more buckets.
     fn grows_at(&self) -> usize {
         self.buckets.len() * BUCKET_ENTRIES / 2
     }
@@ -165,7 +169,8 @@ impl Index {
         u32::from_be_bytes([digest[0], digest[1], digest[2], digest[3]]) as usize & self.buckets.len().wrapping_sub(1)
     }
 
-    /// The tickets of the entries whose bucket and tag match this digest.
+    /// The running numbers of the stored digests that may equal this one, because their bucket and their tag bits
+    /// match.
     fn candidates(&self, digest: &EnvelopeDigest) -> impl Iterator<Item = Ticket> {
         let (bucket, tag) = (self.buckets.get(self.bucket_of(digest)), tag_of(digest));
         bucket.into_iter().flat_map(move |bucket| bucket.entries(tag).map(|entry| bucket.0[entry] & TICKETS))
@@ -195,10 +200,12 @@ impl Index {
 }
 
 impl Bucket {
-    /// The entries with this tag. All are compared at once, so that no branch waits for the cache line.
+    /// The positions in this bucket whose entries have these tag bits of a digest. All are compared at once, so that no
+    /// branch waits for the cache line.
     fn entries(&self, tag: u32) -> impl Iterator<Item = usize> + use<> {
         let (mut found, mut at) = (0_u16, 0);
-        // Not an iterator: the default profile does not inline one, and moving a channel would take seconds.
+        // A `while` loop and not an iterator: the `dev` profile does not inline iterators, and indexing the digests of
+        // a moved channel would take seconds.
         while at < BUCKET_ENTRIES {
             found |= u16::from(self.0[at] & !TICKETS == tag) << at;
             at += 1;
@@ -217,15 +224,16 @@ fn tag_of(digest: &EnvelopeDigest) -> u32 {
 
 const BUCKET_ENTRIES: usize = 16;
 
-/// The tag of an entry that is not in use.
+/// The value of a hash index entry that is not in use. No digest has these tag bits.
 const FREE: u32 = 0;
 
-/// The mask of a ticket's bits. There are enough to number all remembered digests.
+/// The mask of the bits in which an index entry holds a digest's running number. There are enough to number all
+/// remembered digests.
 const TICKETS: Ticket = REMEMBERED_DIGESTS_MAX as Ticket - 1;
 
 const _: () = assert!(REMEMBERED_DIGESTS_MAX.is_power_of_two());
 
-/// The initial size, small so that a quiet channel uses little memory.
+/// The initial number of buckets in the hash index, small so that a quiet channel uses little memory.
 const BUCKETS_MIN: usize = 64;
 
 #[cfg(test)]

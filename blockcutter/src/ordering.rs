@@ -1,11 +1,11 @@
 //! The ordering application: all channels of one ordering group.
 //!
-//! It is total: for any ordered body, [`Ordering::apply`] does the same on every replica and never fails. Nothing here
-//! depends on which replica runs it.
+//! Execution is total and deterministic: for any ordered body, [`Ordering::apply`] does the same on every replica and
+//! never fails. Nothing here depends on which replica runs it.
 //!
 //! A channel opens when a quorum votes for one genesis block, or for one tip of a chain that other nodes ordered so
-//! far. It ends in this group with a config block that moves it to other nodes. A block is cut by time when `f + 1`
-//! replicas vote for it (`docs/internals/membership.md`, `docs/internals/protocol.md#cuts-by-time`).
+//! far. It ends in this group with a config block that moves it to other nodes. A block is cut after the batch timeout
+//! when `f + 1` replicas vote for it (`docs/internals/membership.md`, `docs/internals/protocol.md#cuts-by-time`).
 
 mod closing;
 mod execution;
@@ -43,9 +43,11 @@ pub struct Ordering {
     pub(crate) level: Level,
     pub(crate) tombstones: BTreeMap<ChannelId, Tombstone>,
     pub(crate) closings: Closings,
-    /// The number of envelopes ordered in the current [period](crate::ordered::RecentShare), in all channels.
+    /// The number of envelopes that all channels have ordered in the current [period](crate::ordered::RecentShare), the
+    /// unit of time for duplicate detection.
     pub(crate) period_envelopes: u16,
-    /// The group marks that a new channel may have. Fixed with the group, like the view, and so not in snapshots.
+    /// The group marks (orderer capabilities that are part of a group's id) that a new channel may have. Fixed with the
+    /// group, like the view, and so not in snapshots.
     pub(crate) marks: Marks,
 }
 
@@ -77,8 +79,9 @@ impl Ordering {
         }
     }
 
-    /// A new group whose id has no group mark. It opens no channel that has a mark: a member of an earlier release
-    /// would skip such a vote, so a faulty member could make the states differ by casting one.
+    /// A new group whose id has no group mark, an orderer capability that is hashed into the id. It opens no channel
+    /// that has a mark: a member of an earlier release would skip such a vote, so a faulty member could make the states
+    /// differ by casting one.
     #[must_use]
     pub fn without_marks(view: View) -> Self {
         Self { marks: Marks::None, ..Self::new(view) }
@@ -136,7 +139,7 @@ impl Ordering {
         self.level
     }
 
-    /// What request bodies are validated against in this state.
+    /// A copy of the parts of this state that request bodies are validated against, such as the channel configurations.
     #[must_use]
     pub fn rules(&self) -> Rules {
         let moved = self.tombstones.iter().map(|(channel, tombstone)| (channel.clone(), tombstone.sequence)).collect();
@@ -274,7 +277,7 @@ impl Ordering {
         if !backlog.is_empty() {
             return out.push(Output::LeftOver { channel, sequence, envelopes: backlog });
         }
-        // Only a cut that is still open after the last envelope needs a timer.
+        // Report a new batch timer only if envelopes still wait after the last one, and for another block than before.
         let Some(open) = chain.open_cut() else { return };
         if open_before.is_none_or(|before| before.number != open.number) {
             out.push(Output::CutOpened { channel, number: open.number, timeout: open.timeout });
@@ -333,10 +336,11 @@ impl Ordering {
         }
     }
 
-    /// Records a vote to open a channel. Returns the opening once a quorum has voted for it.
+    /// Records a vote to open a channel. Once a quorum has cast the same vote, returns the decoded block with which the
+    /// channel opens.
     ///
-    /// A crafted block can take minutes to read. So from level 5 on it is read only after a quorum, and therefore a
-    /// correct member, has voted for it.
+    /// A crafted block can take minutes to read. So from rule level 5 on the block is parsed only after a quorum, and
+    /// therefore a correct member, has voted for it.
     fn count_opening_vote(
         &mut self,
         channel: &ChannelId,
@@ -389,17 +393,19 @@ impl Ordering {
         out.push(opened);
     }
 
-    /// Raises the level. The consents need no check here, because a correct member verified them before it voted. Every
-    /// member submits the command, and the first copy takes effect.
+    /// Raises the group's rule level. The members' signed consents need no check here, because a correct member
+    /// verified them before it voted. Every member submits the command, and the first copy takes effect.
     fn on_raise(&mut self, at: InstanceId, level: Level, out: &mut Vec<Output>) {
         if level > Level::HIGHEST {
             return out.push(Output::LevelUnknown(level));
         }
         if level > self.level {
             self.level = level;
-            // A member that was restored from a level 1 snapshot lacks `active_at`, so all members reset it.
+            // Snapshots of level 1 do not record when each channel was last active, so a restored member lacks
+            // `active_at`. All members reset it, to keep their states equal.
             self.chains.values_mut().for_each(|chain| chain.active_at = at);
-            // No snapshot below level 3 says where the pages of digests begin, so all members realign them.
+            // No snapshot below level 3 says where the pages of envelope digests begin. All members realign the pages,
+            // to keep their snapshots equal.
             self.chains.values_mut().for_each(|chain| chain.ordered.drop_evicted());
             self.forget_moved();
             out.push(Output::LevelRaised(level));

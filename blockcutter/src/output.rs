@@ -53,13 +53,13 @@ pub enum Output {
         /// The marshalled envelopes, in the order in which to resubmit them.
         envelopes: Vec<Bytes>,
     },
-    /// A cut opened, or the open cut now has the next block number. A replica starts a timer for this number, and votes
-    /// to cut if the number is still open when the timer fires.
+    /// Envelopes have begun to wait for a block. The replica starts a batch timer for this block number, and votes to
+    /// cut the block if it is still not cut when the timer fires.
     CutOpened {
         channel: ChannelId,
-        /// The block that the cut will become.
+        /// The number of the block that the waiting envelopes will become.
         number: u64,
-        /// How long the cut may stay open.
+        /// How long the envelopes may wait: the channel's batch timeout.
         timeout: Duration,
     },
     /// The leader of this regency transfers leadership to another replica. The host passes this on as
@@ -72,7 +72,7 @@ pub enum Output {
     },
     /// The rules of this level are in force from the next command on.
     LevelRaised(Level),
-    /// The group raised its level beyond what this release supports. Later outputs differ from those of the other
+    /// The group raised its rule level beyond what this release supports. Later outputs differ from those of the other
     /// replicas, so this replica must stop.
     LevelUnknown(Level),
     /// A command, or one envelope of it, had no effect.
@@ -86,7 +86,7 @@ pub enum Output {
 /// A block that lacks only its signatures. Equal on every replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CutBlock {
-    /// The channel whose chain it extends.
+    /// The channel whose chain the block extends.
     pub channel: ChannelId,
     /// Number, previous hash, data hash.
     pub header: BlockHeader,
@@ -128,7 +128,7 @@ pub enum SkipReason {
         /// The channel's limit.
         size_max: u32,
     },
-    /// The envelope is in the de-duplication memory.
+    /// The envelope is among those that the channel has ordered recently.
     #[error("the envelope has been ordered already")]
     Duplicate,
     /// A config update that is based on an outdated sequence: another update was ordered first.
@@ -139,7 +139,8 @@ pub enum SkipReason {
         /// The sequence that the command names.
         found: u64,
     },
-    /// A time-to-cut vote for a block that is not open: it was cut in the meantime, or no envelope is waiting.
+    /// A vote to cut a block after the batch timeout has no effect: the block was cut in the meantime, or no envelope
+    /// is waiting.
     #[error("block {0} is not open")]
     NotOpenCut(u64),
     /// The block cannot configure the channel.
@@ -148,7 +149,7 @@ pub enum SkipReason {
     /// A vote to open a channel that is already open with the same genesis block or tip.
     #[error("the channel is open")]
     ChannelOpen,
-    /// The channel opened before, with another genesis block, or was taken up after another block.
+    /// The channel opened before, with another genesis block, or this group continued its chain from another block.
     #[error("the channel is open with another genesis block")]
     OtherGenesis,
     /// Other nodes order the channel now.

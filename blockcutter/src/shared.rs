@@ -2,8 +2,9 @@
 //!
 //! Members that differ in one of them compute different states, or suspect a correct leader.
 //!
-//! A built-in parameter changes only with a new [`crate::Level`], and under a new name here. Members compare the names
-//! that both know. Settings that are hashed into the group's id, such as the window, are compared through that id.
+//! A built-in parameter changes only with a new [`crate::Level`], and under a new name here. Two members compare the
+//! parameters whose names both know. Settings that are hashed into the group's id, such as the number of instances open
+//! at once, are compared through that id.
 //!
 //! The log and `status` name a member that differs, and a frontend that differs is refused. A test holds the code to
 //! this table.
@@ -37,7 +38,7 @@ use mod_smart::{Limits, limits as core};
 
 use crate::limits;
 
-/// The parameters that no operator can set, by name.
+/// The names and values of the compiled-in parameters that all members of a group must share.
 #[must_use]
 pub fn built_in(group: &Limits) -> Vec<(&'static str, u64)> {
     vec![

@@ -67,7 +67,8 @@ impl Ordering {
         self.shared_snapshot().concat()
     }
 
-    /// The bytes of [`Self::snapshot`], as pieces that share config blocks and digests with the state.
+    /// The bytes of [`Self::snapshot`], as pieces that share the memory of config blocks and envelope digests with the
+    /// state.
     #[must_use]
     pub fn shared_snapshot(&self) -> Snapshot {
         let mut pieces = PieceWriter::new(self.level);
@@ -135,7 +136,8 @@ impl Ordering {
             ordering.closings = read_closings(&mut reader, &ordering)?;
         }
         reader.finish()?;
-        // Enforces the canonical encoding. This also finds channels and votes that are out of order or repeated.
+        // Encode the state again and compare, to enforce the canonical encoding. This also finds channels and votes
+        // that are out of order or repeated.
         let pieces = ordering.shared_snapshot().pieces;
         if pieces.iter().try_fold(&snapshot[..], |rest, piece| rest.strip_prefix(&piece[..])) != Some(&[]) {
             return Err(RestoreError::Contradiction("its parts are not in their order"));
@@ -159,7 +161,8 @@ fn write_chain(pieces: &mut PieceWriter, chain: &Chain) {
     pieces.fields.u8(u8::from(chain.is_moved));
 }
 
-/// Writes the fields that [`Level::FORGETTING`] appends to the format of level 1.
+/// Writes the fields that [`Level::FORGETTING`] appends to the format of level 1. They say when each channel was last
+/// active, and what remains of moved channels.
 fn write_past(writer: &mut Writer, ordering: &Ordering) {
     ordering.chains.values().for_each(|chain| writer.u64(chain.active_at.0));
     writer.count(ordering.tombstones.len());
@@ -342,7 +345,8 @@ impl From<ConfigBlockReject> for RestoreError {
     }
 }
 
-/// Each level has its own format number, which therefore identifies the level.
+/// The number of the snapshot format that this rule level uses. Each level has its own, so the number identifies the
+/// level.
 const fn format_of(level: Level) -> u16 {
     level.0 + 1
 }

@@ -1,8 +1,8 @@
-//! The local timers of open cuts.
+//! A replica's local batch timers, one for each channel in which envelopes wait for a block.
 //!
-//! A timer changes no state: when it fires, the replica submits a time-to-cut vote as an ordered command. The timer
-//! repeats, because the command may be lost. It backs off exponentially, because the command may only be queued behind
-//! others.
+//! A timer changes no state: when it fires, the replica submits a vote to cut the block as an ordered command. The
+//! timer repeats, because the command may be lost. It backs off exponentially, because the command may only be queued
+//! behind others.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,21 +12,22 @@ use mod_smart::Time;
 
 use crate::ordering::Ordering;
 
-/// One timer for each channel whose cut is open.
+/// One batch timer for each channel in which envelopes wait for a block.
 #[derive(Clone, Debug, Default)]
 pub struct CutTimers(BTreeMap<ChannelId, CutTimer>);
 
 #[derive(Clone, Debug)]
 struct CutTimer {
     at: Time,
-    /// The block that the cut will become.
+    /// The number of the block that the timer is for.
     number: u64,
     /// The delay until the firing after `at`.
     repeat: Duration,
 }
 
 impl CutTimers {
-    /// Timers for all cuts that are open in this state. Each restarts with its full timeout.
+    /// Batch timers for all channels of `ordering` in which envelopes wait for a block. Each restarts with its full
+    /// timeout.
     #[must_use]
     pub fn of(ordering: &Ordering, now: Time) -> Self {
         let mut timers = Self::default();
@@ -38,7 +39,8 @@ impl CutTimers {
         timers
     }
 
-    /// A cut opened that will become this block ([`Output::CutOpened`](crate::Output::CutOpened)).
+    /// Starts the batch timer for block `number`, for which envelopes have begun to wait
+    /// ([`Output::CutOpened`](crate::Output::CutOpened)).
     pub fn open(&mut self, now: Time, channel: ChannelId, number: u64, timeout: Duration) {
         self.0.insert(channel, CutTimer { at: now.after(timeout), number, repeat: REPEAT });
     }
@@ -49,7 +51,8 @@ impl CutTimers {
         self.0.values().map(|timer| timer.at).min()
     }
 
-    /// The cuts that are still open after their timeout. The caller submits a time-to-cut vote for each.
+    /// The channels and numbers of the blocks that are still not cut after their batch timeout. The caller submits a
+    /// vote to cut each.
     pub fn take_expired(&mut self, now: Time, ordering: &Ordering) -> Vec<(ChannelId, u64)> {
         let mut expired = Vec::new();
         self.0.retain(|channel, timer| {
@@ -75,10 +78,10 @@ impl CutTimer {
     }
 }
 
-/// How long after its first firing the timer of a cut that is still open fires again.
+/// How long after its first firing a batch timer fires again, if its block is still not cut.
 const REPEAT: Duration = Duration::from_secs(2);
 
-/// The longest time between two firings.
+/// The longest time between two firings of a batch timer.
 const REPEAT_MAX: Duration = Duration::from_secs(64);
 
 #[cfg(test)]

@@ -1,12 +1,12 @@
-//! The rule by which members skip a configuration update that would stop its channel (docs/channels.md#what-is-refused).
+//! The rule by which members skip a config update that would stop its channel (docs/channels.md#what-is-refused).
 //!
 //! Peers verify each block under the preceding configuration. So nothing can follow a configuration under which no
 //! block is valid, no update passes, or no peer finds an orderer. An update is refused only for what it makes worse, so
 //! a flawed channel can be repaired in steps.
 //!
-//! From level 5 on, [`check`] is a part of the replicated state machine. **A change of any verdict needs a new level**,
-//! and `tests/application/recorded_verdicts.rs` holds the verdicts to those of release 0.3.0. Checks that may change
-//! freely belong in the guard of `channel-life`, which builds on these modules.
+//! From rule level 5 on, [`check`] is a part of the replicated state machine. **A change of any verdict needs a new
+//! level**, and `tests/application/recorded_verdicts.rs` holds the verdicts to those of release 0.3.0. Checks that may
+//! change freely belong in the guard of `channel-life`, which builds on these modules.
 
 pub mod certifying;
 pub mod changing;

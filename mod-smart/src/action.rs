@@ -14,13 +14,14 @@ use crate::synchronization::StopData;
 /// An effect that the host must perform for a replica.
 ///
 /// **Actions run first to last. A [`Action::Persist`] is durable before any later `Sign`, `Send`, `Answer` or `Deliver`
-/// takes effect.** The host may collect further actions while the disk works, but nothing overtakes a barrier.
+/// takes effect.** The host may collect further actions while the disk works, but none of those may take effect before
+/// the record is on disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
     /// Make this record durable.
     Persist(Record),
-    /// Sign this statement with the vote key and send it. If this replica is a recipient, the message comes back as an
-    /// event.
+    /// Sign this statement with this replica's vote key and send it. If this replica is among the recipients, the host
+    /// also feeds the message back to it as an event.
     Sign(Recipients, Statement),
     /// Send this message. Never fails: a lost message is resent in reply to a [`crate::message::Status`].
     Send(Recipients, Message),
@@ -28,8 +29,9 @@ pub enum Action {
     Answer(RequestId, Digest, Answer),
     /// Give the application this decision. Called once for each instance, in order.
     Deliver(Decision),
-    /// Give the application this batch, after all earlier ones but apart from the decided state. Its decision or
-    /// [`Action::Retract`] follows. Occurs only with [`crate::Limits::tentative`].
+    /// Give the application this batch for speculative execution, after all earlier batches. The application must keep
+    /// the results apart from its decided state, because either the batch's decision or [`Action::Retract`] follows.
+    /// Occurs only with [`crate::Limits::tentative`].
     DeliverTentatively(Tentative),
     /// Roll back all tentative deliveries that have not been decided since.
     Retract,
@@ -41,20 +43,21 @@ pub enum Action {
         /// The first instance that the lagging replica lacks.
         from: InstanceId,
     },
-    /// Store the state after this instance: the application's snapshot and these session windows. The host makes it
-    /// durable asynchronously and then sends [`crate::Event::CheckpointTaken`]; recovery starts from the newest one.
-    /// The [`Record::Mark`] of this instance precedes it in the journal.
+    /// Take a checkpoint after this instance: store the application's snapshot together with the table of client
+    /// sessions. The host makes the state durable asynchronously and then sends [`crate::Event::CheckpointTaken`];
+    /// recovery starts from the newest stored state. The journal already has the [`Record::Mark`] of this instance.
     TakeCheckpoint {
         /// The instance after which the state is taken.
         instance: InstanceId,
-        /// The replicated part of the core, for [`crate::Recovered`].
+        /// The encoded table of client sessions, which is the consensus's own part of the replicated state. The host
+        /// passes it to [`crate::Recovered`] after a restart.
         sessions: bytes::Bytes,
     },
-    /// This checkpoint is stable. Store its certificate beside the state, and keep both until a newer state is
-    /// certified.
+    /// A quorum has signed this checkpoint, which makes it *stable*. Store its certificate beside the state, and keep
+    /// both until a newer state is certified.
     KeepStable(StableCheckpoint),
-    /// Nothing in the journal before the [`Record::Mark`] of this instance is needed any more. Recovery starts from a
-    /// later checkpoint that is durable.
+    /// Delete the journal's records before the [`Record::Mark`] of this instance. They are not needed, because recovery
+    /// starts from a later checkpoint that is durable.
     Truncate(InstanceId),
     /// Read this chunk of the checkpoint after `instance`, if it is still kept, and send it as [`Message::Chunk`].
     SendChunk {
@@ -68,9 +71,9 @@ pub enum Action {
     /// Complete a state transfer: make this state durable as the newest checkpoint, load it into the application, and
     /// send [`crate::Event::StateInstalled`]. Nothing is delivered before that.
     InstallState {
-        /// The certificate of the state.
+        /// The quorum of signatures that proves the transferred state.
         checkpoint: StableCheckpoint,
-        /// The session windows, for [`crate::Recovered`].
+        /// The state's encoded table of client sessions. The host passes it to [`crate::Recovered`] after a restart.
         sessions: bytes::Bytes,
         /// The application's snapshot.
         application: bytes::Bytes,
@@ -81,15 +84,15 @@ pub enum Action {
     FindChunks {
         /// The instance of the checkpoint that is being transferred.
         instance: InstanceId,
-        /// The digests of the chunks that are missing.
+        /// The digests of the state chunks that the transfer still lacks.
         digests: BTreeSet<Digest>,
     },
     /// Complete a state transfer whose snapshot comes in pieces. Replaces [`Action::InstallState`] after
     /// [`crate::Replica::enable_chunk_reuse`].
     InstallPieces {
-        /// The certificate of the state.
+        /// The quorum of signatures that proves the transferred state.
         checkpoint: StableCheckpoint,
-        /// The session windows, for [`crate::Recovered`].
+        /// The state's encoded table of client sessions. The host passes it to [`crate::Recovered`] after a restart.
         sessions: bytes::Bytes,
         /// The application's snapshot, split at the chunk boundaries. The pieces share memory with the received chunks.
         pieces: Vec<bytes::Bytes>,
@@ -135,26 +138,28 @@ impl Statement {
 /// A replica's answer to a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Answer {
-    /// The request is durable on this replica, or has been ordered.
+    /// The acknowledgement: the request is on this replica's disk, or has been ordered.
     Held,
-    /// The pool is full; the client should resend later.
+    /// The replica's pool of pending requests is full; the client should resend later.
     Overloaded,
-    /// The request's sequence number is at or beyond the end of its session's window; the client should resend later.
+    /// The request's sequence number is too far ahead of the lowest unordered number in its client's session. The
+    /// client should resend later.
     Window,
     /// The request's session has ended, so the request will never be ordered.
     Stale,
 }
 
-/// A batch with a quorum of WRITE votes. The batch will be decided unless the regency ends too early.
+/// A batch with a quorum of WRITE votes. The batch will be decided unless the leader is replaced first.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tentative {
-    /// The instance that is about to decide it.
+    /// The instance that is about to decide the batch.
     pub instance: InstanceId,
     /// The regency in which the WRITE quorum was reached.
     pub regency: Regency,
     /// The requests to execute, in order, as in [`Decision::requests`].
     pub requests: Vec<Sealed<Request>>,
-    /// How many requests of the batch were left out as duplicates or as outside their session's window.
+    /// How many requests of the batch were left out, because they were ordered before or their sequence numbers are
+    /// outside their client session's window.
     pub skipped: usize,
 }
 
@@ -162,7 +167,7 @@ pub struct Tentative {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Decision {
     pub instance: InstanceId,
-    /// The epoch in which the batch was decided.
+    /// The epoch (the number of the leader's term) in which the batch was decided.
     pub epoch: Epoch,
     /// The quorum of ACCEPTs that proves the decision.
     pub proof: Proof,
@@ -190,9 +195,9 @@ pub enum MisbehaviourKind {
     InvalidBatch,
     /// Two different votes of one kind for one instance and epoch.
     DoubleVote,
-    /// A proposal that contradicts what the synchronization phase bound the instance to.
+    /// A new leader's proposal that differs from the batch which the leader change carried over for that instance.
     UnboundProposal,
-    /// A chunk, a batch or a state that does not match its digest.
+    /// A state chunk, a batch or a state that a replica sent on request, and that does not match its digest.
     LyingHelper,
     /// The replica's state after an instance differs from the quorum's. A replica also reports this of itself.
     Diverged,

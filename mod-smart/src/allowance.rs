@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::id::Time;
 
-/// A rate limiter. Holds the start of the current interval and the amount used in that interval.
+/// A rate limiter. Holds the start of the current interval and the amount (bytes or messages) used in that interval.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Allowance(Option<(Time, usize)>);
 
@@ -19,7 +19,7 @@ impl Allowance {
         most.saturating_sub(amount)
     }
 
-    /// Counts this amount as used.
+    /// Counts this many bytes or messages against the current interval's limit.
     pub const fn add(&mut self, amount: usize) {
         self.settle(0, amount);
     }

@@ -64,8 +64,8 @@ impl SignedVote {
     }
 }
 
-/// A quorum of WRITEs for one (instance, epoch, digest). Binds the instance in every later regency. In crash-only mode
-/// it holds no votes, because the replica that presents it is trusted.
+/// A quorum of WRITEs for one (instance, epoch, digest). It obliges later leaders to propose the same batch for that
+/// instance. In crash-only mode it holds no votes, because the replica that presents it is trusted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WriteCertificate(pub(crate) Votes);
 
@@ -88,8 +88,8 @@ impl Votes {
         Self { instance, epoch, digest, signatures }
     }
 
-    /// Counts distinct voters only, so a repeated signature counts once. One invalid signature rejects the whole set,
-    /// because a correct replica never includes one. The view defines the threshold for each kind.
+    /// Verifies the signatures, and that the voters reach the view's threshold for this kind of vote. A repeated voter
+    /// counts once. One invalid signature rejects the whole set, because a correct replica never includes one.
     fn verify(&self, kind: VoteKind, view: &View, keyring: &dyn Keyring) -> Result<(), Reject> {
         let vote = Vote { kind, instance: self.instance, epoch: self.epoch, digest: self.digest };
         let mut voters = Voters::NONE;
@@ -108,7 +108,7 @@ impl Votes {
 macro_rules! certificate {
     ($name:ident, $kind:expr) => {
         impl $name {
-            /// Combines votes. The caller guarantees that they are valid, equal and a quorum.
+            /// Combines votes into a certificate. The caller guarantees that the votes are valid, equal and a quorum.
             #[must_use]
             pub(crate) fn collect(instance: InstanceId, epoch: Epoch, digest: Digest, votes: &[SignedVote]) -> Self {
                 Self(Votes::collect(instance, epoch, digest, votes))

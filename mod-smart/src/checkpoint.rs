@@ -1,6 +1,6 @@
 //! Checkpoints: the state after an instance, signed by a quorum.
 //!
-//! The *state* is the core's session windows and the application's snapshot as one byte string. It is transferred in
+//! The *state* is the table of client sessions and the application's snapshot as one byte string. It is transferred in
 //! chunks. Its digest is the digest of its [`Manifest`], which lists the digests of the chunks. So a replica that holds
 //! a [`StableCheckpoint`] and a manifest can fetch each chunk from a different replica and verify it separately.
 
@@ -23,7 +23,7 @@ use crate::seal::{Domain, Keyring, Reject, Signature, Signer};
 pub struct CheckpointVote {
     /// The instance after which the state was taken.
     pub instance: InstanceId,
-    /// Digest of the state's manifest.
+    /// The digest of the state's [`Manifest`], which lists the digests of the state's chunks.
     pub digest: Digest,
 }
 
@@ -71,7 +71,8 @@ pub struct StableCheckpoint {
 }
 
 impl StableCheckpoint {
-    /// Combines votes. The caller guarantees that they are valid, equal and a quorum.
+    /// Combines checkpoint votes into a certificate. The caller guarantees that the votes are valid, equal and a
+    /// quorum.
     #[must_use]
     pub(crate) fn collect(vote: CheckpointVote, votes: &[SignedCheckpoint]) -> Self {
         Self { vote, signatures: votes.iter().map(|v| (v.voter, v.signature)).collect() }
@@ -83,7 +84,7 @@ impl StableCheckpoint {
         self.vote.instance
     }
 
-    /// Digest of the state's manifest.
+    /// The digest of the state's [`Manifest`], which lists the digests of the state's chunks.
     #[must_use]
     pub const fn digest(&self) -> Digest {
         self.vote.digest
@@ -121,7 +122,7 @@ pub struct Manifest {
 }
 
 impl Manifest {
-    /// The manifest of a state that is cut as [`Chunking::Fixed`].
+    /// Computes the manifest of a state that is split into chunks of equal size ([`Chunking::Fixed`]).
     ///
     /// # Errors
     /// The state is larger than [`STATE_CHUNKS_MAX`] chunks.
@@ -174,21 +175,21 @@ impl Manifest {
         self.chunks.get(index as usize).copied()
     }
 
-    /// Whether these bytes are the chunk with this number.
+    /// Whether these bytes hash to the digest that the manifest lists for chunk `index`.
     #[must_use]
     pub fn has(&self, index: u32, chunk: &[u8]) -> bool {
         self.chunk(index).is_some_and(|expected| expected == digest_of_chunk(chunk))
     }
 }
 
-/// The chunk at `index` of a state that is cut as [`Chunking::Fixed`].
+/// The chunk at `index` of a state that is split into chunks of equal size ([`Chunking::Fixed`]).
 #[must_use]
 pub fn chunk(state: &Bytes, index: u32) -> Option<Bytes> {
     let start = (index as usize).checked_mul(STATE_CHUNK_BYTES)?;
     (start < state.len()).then(|| state.slice(start..state.len().min(start + STATE_CHUNK_BYTES)))
 }
 
-/// Joins the core's session windows and the application's snapshot into one state.
+/// Joins the encoded table of client sessions and the application's snapshot into one state.
 #[must_use]
 pub fn join_state(sessions: &Bytes, application: &Bytes) -> Bytes {
     let mut writer = Writer::with_capacity(sessions.len() + application.len() + 8);
@@ -197,7 +198,7 @@ pub fn join_state(sessions: &Bytes, application: &Bytes) -> Bytes {
     writer.finish()
 }
 
-/// Splits a state into the core's session windows and the application's snapshot.
+/// Splits a state into the encoded table of client sessions and the application's snapshot.
 pub fn split_state(state: Bytes) -> Result<(Bytes, Bytes), CodecError> {
     let mut reader = Reader::new(state);
     let (sessions, application) = (reader.bytes()?, reader.bytes()?);
@@ -205,8 +206,8 @@ pub fn split_state(state: Bytes) -> Result<(Bytes, Bytes), CodecError> {
     Ok((sessions, application))
 }
 
-/// Splits a state, given as chunks, into the session windows and the application's snapshot. The snapshot is returned
-/// as pieces that share the chunks' memory.
+/// Splits a state, given as chunks, into the encoded table of client sessions and the application's snapshot. The
+/// snapshot is returned as pieces that share the chunks' memory.
 pub fn split_chunks(chunks: Vec<Bytes>) -> Result<(Bytes, Vec<Bytes>), CodecError> {
     let mut rest = VecDeque::from(chunks);
     let sessions_bytes = Reader::new(take_front(&mut rest, 4)?).u32()?;

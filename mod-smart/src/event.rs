@@ -24,20 +24,23 @@ pub enum Event {
     CheckpointTaken {
         /// The instance after which the state was taken.
         instance: InstanceId,
-        /// Manifest of the [`crate::checkpoint::ChunkedState`] of the session windows and the application's snapshot.
+        /// The digests of the chunks of the stored state, which is the table of client sessions plus the application's
+        /// snapshot.
         manifest: Manifest,
     },
     /// The answer to [`crate::Action::FindChunks`].
     ChunksFound {
         /// The instance that [`crate::Action::FindChunks`] named.
         instance: InstanceId,
-        /// The chunks by their digests. The host has verified them, and the replica does not hash them again.
+        /// The state chunks that the host found locally, by their digests. The host has verified them, and the replica
+        /// does not hash them again.
         chunks: BTreeMap<Digest, Bytes>,
     },
     /// The state that [`crate::Action::InstallState`] or [`crate::Action::InstallPieces`] gave is durable, and the
     /// application continues from it.
     StateInstalled(InstanceId),
-    /// The leader's command to hand over leadership was delivered. A repeated or late event does nothing.
+    /// The application has executed the leader's command to hand over leadership. A repeated or late event does
+    /// nothing.
     HandOver {
         /// The regency whose leader asked for the hand-over.
         regency: Regency,

@@ -36,7 +36,7 @@ number! {
     Regency
 }
 number! {
-    /// An attempt inside an instance: equal to the regency it runs in.
+    /// An attempt to decide an instance under one leader. Its number equals that leader's [`Regency`].
     Epoch
 }
 number! {
@@ -102,7 +102,7 @@ bytes32! {
     Digest
 }
 bytes32! {
-    /// Names an ordering group; the domain of every signature made in it.
+    /// Identifies an ordering group. Every signature made in the group covers this id, so it is invalid in any other.
     GroupId
 }
 bytes32! {
@@ -110,8 +110,9 @@ bytes32! {
     FrontendId
 }
 
-/// The party that is charged for the clients that submit through it: a member, an organisation or a key. Anybody can
-/// create client ids for free, but not sponsors. A sponsor has a meaning only within one node.
+/// The party through which clients submit requests, and whose share of the request pool they use: a member, an
+/// organisation or a key. Anybody can create client ids for free, but not sponsors. A sponsor has a meaning only within
+/// one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Sponsor {
     name: [u8; 15],
@@ -126,8 +127,8 @@ impl Sponsor {
         Self { name: std::array::from_fn(|at| hash[at]), is_key: false }
     }
 
-    /// The sponsor for a key that many correct clients may share. Only their total bytes are bounded, and each client
-    /// keeps its own turn in a batch.
+    /// The sponsor for a key that many correct clients may share. Only the total bytes of their pending requests are
+    /// bounded; each client keeps its own turn when the leader fills a batch.
     #[must_use]
     pub fn of_key(key: [u8; 32]) -> Self {
         Self { is_key: true, ..Self::named([key]) }
@@ -148,12 +149,13 @@ impl Digest {
     }
 }
 
-/// The origin of a request: a frontend, or a replica acting for itself (a cut by time, the opening of a channel).
+/// The origin of a request: a frontend, or a replica acting for itself (such as a vote to cut a block after the batch
+/// timeout, or to open a channel).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Client {
-    /// A member of the group; sealed with its vote key.
+    /// A member of the group, which signs its requests with its vote key.
     Replica(ReplicaId),
-    /// A frontend; sealed with the key that names it.
+    /// A frontend, which signs its requests with the key that is its id.
     Frontend(FrontendId),
 }
 

@@ -23,7 +23,7 @@ pub enum Message {
     Vote(SignedVote),
     /// The sender's progress. The receiver retransmits what the sender lacks.
     Status(Status),
-    /// Asks for the bodies of these requests.
+    /// Asks for the bodies of the requests with these digests.
     FetchBodies(Vec<Digest>),
     /// The request bodies that the receiver asked for, each with its client's signature.
     Bodies(Vec<Sealed<Request>>),
@@ -42,20 +42,20 @@ pub enum Message {
     Sync(Sync),
     /// Asks for the batch of this instance with this digest.
     FetchBatch(InstanceId, Digest),
-    /// The digests of the requests of a batch that was asked for.
+    /// The reply to [`Message::FetchBatch`]: the digests of the batch's requests.
     Batch(InstanceId, Vec<Digest>),
-    /// The digest of the sender's state after an instance.
+    /// A checkpoint vote: the signed digest of the sender's state after an instance.
     Checkpoint(SignedCheckpoint),
     /// Answers a request for decisions that are no longer kept: a stable checkpoint to continue from, and its manifest.
     Stable(StableCheckpoint, Manifest),
     /// Asks for one chunk of the checkpoint after this instance.
     FetchChunk(InstanceId, u32),
-    /// A chunk that was asked for.
+    /// The reply to [`Message::FetchChunk`]: the checkpoint's instance, the chunk's number and its bytes.
     Chunk(InstanceId, u32, Bytes),
     /// A replica with an empty disk asks for the receiver's progress. The nonce tells the replies to this probe from
     /// replies to older probes.
     Probe(u64),
-    /// The answer to a probe.
+    /// The reply to [`Message::Probe`]: the sender's progress, for a replica whose disk is empty.
     ProbeReply(ProbeReply),
 }
 
@@ -66,10 +66,11 @@ pub struct ProbeReply {
     pub nonce: u64,
     /// Whether the sender never voted and never saw a vote, which indicates that the group has not begun.
     pub is_pristine: bool,
-    /// Whether the sender has never received a message from the prober that the prober would have to remember, such as
-    /// a vote. Only a sender that has forgotten nothing itself sets this flag.
+    /// Whether the sender has never received a message that the probing replica would have to remember, such as a vote.
+    /// A replica that is a stranger to all members is new, and may vote at once. Only a sender that has forgotten
+    /// nothing itself sets this flag.
     pub is_stranger: bool,
-    /// The last instance the sender delivered.
+    /// The last instance that the sender delivered, with its proof.
     pub delivered: Evidence,
     /// The highest regency the sender entered or asked the others to enter.
     pub wants: Regency,
@@ -102,7 +103,8 @@ pub struct Status {
     pub delivered: InstanceId,
     /// Whether the sender holds the PROPOSE of the next instance.
     pub is_proposed: bool,
-    /// Whether the sender has the SYNC of its regency. A leader that has resigned sends `false`.
+    /// Whether the sender has received the SYNC message that completes the change to its current leader. A leader that
+    /// has resigned after a restart sends `false`.
     pub is_synced: bool,
     /// The highest regency that the sender asks the others to enter. A value below `regency` means that the sender
     /// reports the leader of `regency` as absent.
@@ -117,7 +119,7 @@ pub struct Status {
 
 impl Status {
     /// Whether the sender reports the leader of its regency as absent. Release 0.1.0 never sends `wants` below
-    /// `regency`, and reads such a value as a wish for the sender's current regency.
+    /// `regency`, and reads such a value as a request for the sender's current regency.
     #[must_use]
     pub fn reports_absence(&self) -> bool {
         self.wants < self.regency && !self.is_synced
@@ -136,7 +138,7 @@ impl Status {
     }
 }
 
-/// What a STATUS says about who should lead, with one field for each fact.
+/// What a STATUS says about leader changes, with one field for each fact.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LeadershipFacts {
     /// The regency that the sender asks for. `None` in a report of an absent leader, because the STOP that follows the
@@ -148,7 +150,8 @@ pub(crate) struct LeadershipFacts {
     pub(crate) resigns: bool,
     /// Set if the sender is non-voting: the lowest regency in which it may vote again.
     pub(crate) readmission: Option<Regency>,
-    /// The sender is non-voting, and a new regency would not change that.
+    /// The sender is non-voting after a disk loss, and does not ask for a new regency, because none would let it vote
+    /// yet.
     pub(crate) abstains: bool,
 }
 
@@ -193,7 +196,8 @@ impl Message {
         codec::encode(self, 160)
     }
 
-    /// Seals a message that a replica sends to itself, so that leader and followers share one code path.
+    /// Marks a message that a replica sends to itself as authenticated, so that leader and followers share one code
+    /// path.
     #[must_use]
     pub fn loop_back(self, me: ReplicaId) -> Sealed<Self> {
         let bytes = self.encode();
@@ -203,7 +207,8 @@ impl Message {
 
 impl Sealed<Message> {
     /// Validates a message that came over the authenticated link from `sender`: form, limits, and every signature in
-    /// it. Costs up to a quorum of signature checks per decision, so the host calls it in its verify pool.
+    /// it. Costs up to a quorum of signature checks per decision, so the host calls it in its pool of verification
+    /// threads.
     ///
     /// # Errors
     /// The first defect of the message. No part of it may be used then.
@@ -213,7 +218,8 @@ impl Sealed<Message> {
         }
         let mut message = codec::decode(bytes.clone())?;
         if let Message::Bodies(requests) = &mut message {
-            // Only bodies with an invalid seal are dropped: the sender may know a client that this replica does not.
+            // Drop only the requests whose client signature does not verify, and not the whole message: the sender may
+            // know a client that this replica does not.
             requests.retain(|request| request.has_valid_seal(view.group(), keyring));
         }
         check(&message, sender, view, keyring)?;

@@ -21,8 +21,9 @@ use crate::record::Record;
 pub struct OwnVotes {
     me: ReplicaId,
     accepted: BTreeSet<InstanceId>,
-    /// Whether the replica is non-voting after a known disk loss. The replica votes again once it has delivered every
-    /// instance that the lost votes were for.
+    /// Whether the replica is non-voting after a known disk loss. Proofs may then hold votes that the journal lacks,
+    /// without that being a finding. The replica votes again once it has delivered every instance that the lost votes
+    /// were for.
     is_silent: bool,
 }
 
@@ -40,7 +41,7 @@ impl OwnVotes {
             Action::Persist(record) => Some(record),
             _ => None,
         });
-        // `fold` visits every record, also after the first finding.
+        // Use `fold` and not `next`, so that the records after the first lost vote are processed too.
         records.filter_map(|record| self.note(record)).fold(None, |first, next| first.or(Some(next)))
     }
 

@@ -9,8 +9,8 @@
 //!
 //! Three thresholds exist. A *quorum* is counted by weight. *Any correct* (`f + 1`: enough that one of them is correct)
 //! and *all correct* (`n - f`: the most that a replica may wait for) count replicas. Two more follow from the fault
-//! model: how many votes bind an instance, and how many equal copies make a block final. The last is how many replicas
-//! must store a request before its client is told so.
+//! model: how many votes oblige a later leader to propose the same batch, and how many equal copies make a block final.
+//! A last threshold is how many replicas must store a request before its client is told so.
 
 mod voters;
 
@@ -41,7 +41,7 @@ pub struct View {
     weights: Vec<Weight>,
     faults: usize,
     quorum: Weight,
-    /// Every member once: the leaders of the first `n` regencies.
+    /// The order in which members take turns as leader. Lists every member once.
     leaders: Vec<ReplicaId>,
     clients_max: usize,
 }
@@ -61,9 +61,9 @@ pub enum ViewError {
          replicas; {heavy} were named"
     )]
     Weights {
-        /// `2f`, or `f` where replicas only crash.
+        /// How many heavy replicas the view needs: `2f`, or `f` where replicas only crash.
         heavy_expected: usize,
-        /// How many distinct members of the view were named heavy.
+        /// How many distinct members of the view were given the greater voting weight.
         heavy: usize,
     },
     /// A leader was named twice, or is no member.
@@ -81,7 +81,8 @@ impl View {
         Self::of_equals(group, FaultModel::Byzantine, n, faults, (n + faults + 1).div_ceil(2))
     }
 
-    /// A WHEAT view: `n = 3f + 1 + delta`, with the replicas in `heavy` carrying `V_max`.
+    /// A Byzantine view with weighted votes (WHEAT): `n = 3f + 1 + delta`. The replicas in `heavy` have the greater
+    /// weight, `V_max`.
     ///
     /// # Errors
     /// The size is out of range, `f` is zero, or `heavy` does not name exactly `2f` members.
@@ -98,7 +99,8 @@ impl View {
         Self::of_equals(group, FaultModel::Crash, n, n.saturating_sub(1) / 2, n / 2 + 1)
     }
 
-    /// A WHEAT view of replicas that only crash: `n = 2f + 1 + delta`, with the replicas in `heavy` carrying `V_max`.
+    /// A crash-only view with weighted votes (WHEAT): `n = 2f + 1 + delta`. The replicas in `heavy` have the greater
+    /// weight, `V_max`.
     ///
     /// # Errors
     /// The size is out of range, `f` is zero, or `heavy` does not name exactly `f` members.
@@ -245,8 +247,8 @@ impl View {
         self.model == FaultModel::Byzantine
     }
 
-    /// Whether the WRITEs of these voters bind an instance. In crash-only mode no vote is needed, because a replica
-    /// that reports a proposal is trusted.
+    /// Whether the WRITEs of these voters form a certificate, which obliges later leaders to propose the same batch. In
+    /// crash-only mode no vote is needed, because a replica that reports a proposal is trusted.
     #[must_use]
     pub fn is_certificate(&self, voters: Voters) -> bool {
         match self.model {
@@ -255,8 +257,8 @@ impl View {
         }
     }
 
-    /// Whether enough replicas have pushed a decided block to make it final. In crash-only mode one is enough. The
-    /// signatures that peers require are a separate matter.
+    /// Whether enough replicas have sent a frontend the same decided block for the frontend to treat it as final. In
+    /// crash-only mode one is enough. The signatures that peers require are a separate matter.
     #[must_use]
     pub fn is_delivery_quorum(&self, voters: Voters) -> bool {
         match self.model {
@@ -276,8 +278,9 @@ impl View {
         }
     }
 
-    /// Whether `founders`, who all come from one earlier group, may found this group while the other members are away.
-    /// Only a view that would otherwise need every member allows that (docs/internals/recovery.md#a-new-group).
+    /// Whether `founders`, who all come from one earlier group, may start this group while the other members are away.
+    /// Only a Byzantine view with `f = 0`, which would otherwise need every member, allows that
+    /// (docs/internals/recovery.md#a-new-group).
     #[must_use]
     pub fn may_be_founded_by(&self, founders: Voters) -> bool {
         self.model == FaultModel::Byzantine && self.faults == 0 && self.is_quorum(founders)
@@ -289,10 +292,10 @@ impl View {
         self.heads(voters) == self.n()
     }
 
-    /// Whether `voters` overlap every quorum in a replica with an intact journal, given that one of the voters lost its
-    /// disk. That voter counts towards `f`, so a quorum is enough in a Byzantine view. In crash-only mode two quorums
-    /// may share only that voter, so it must not form a quorum with the replicas outside `voters`. With `f = 0` all
-    /// replicas are needed.
+    /// Whether the replies of `voters` are enough to readmit one of them after it lost its disk. They must overlap
+    /// every quorum in a replica with an intact journal. The replica that lost its disk counts towards `f`, so a quorum
+    /// is enough in a Byzantine view. In crash-only mode two quorums may share only that replica, so it must not form a
+    /// quorum with the replicas outside `voters`. With `f = 0` all replicas are needed.
     #[must_use]
     pub fn is_readmission_quorum(&self, voters: Voters) -> bool {
         if self.faults == 0 {
@@ -339,7 +342,8 @@ impl View {
         }
     }
 
-    /// The highest value that a [believable](Self::is_believable) set of replicas claims to have reached.
+    /// The highest value that enough replicas claim to have reached for the claim to be true: see
+    /// [`Self::is_believable`].
     pub fn highest_believable<T: Ord>(&self, claims: impl IntoIterator<Item = (ReplicaId, T)>) -> Option<T> {
         let mut claims: Vec<_> = claims.into_iter().collect();
         claims.sort_by(|(_, one), (_, other)| other.cmp(one));

@@ -79,12 +79,14 @@ pub struct Replica {
     promises: promises::Promises,
     hand_overs: hand_over::HandOvers,
     status_due: Time,
-    /// When a client session ended whose requests have not been removed from the pool yet.
+    /// When a client session ended whose requests are still in the pool of pending requests. `None` if there is no such
+    /// session.
     ended_at: Option<Time>,
-    /// The last delivery and the regency at which unneeded bodies were last dropped. No more can be dropped until
-    /// either changes.
+    /// The last delivered instance and the regency at the time when the full request pool last dropped bodies that no
+    /// batch needs. No more can be dropped until either changes, so the pool is not searched again.
     made_space_at: Option<(InstanceId, Regency)>,
-    /// The last event's message, if it was dropped. Only the host reads this.
+    /// The message of the last event with the reason, if the replica dropped that message. Only the host reads this
+    /// field.
     dropped: Option<Dropped>,
 }
 
@@ -162,14 +164,15 @@ impl Replica {
     }
 
     /// Takes up to `count_max` new orphans: requests that were answered `Held` and whose sessions ended before they
-    /// were ordered. The host resubmits their bodies as a client of its own. Until then they stay in the journal and
-    /// count against the pool's bound. Every replica that held one does so; the application must detect the duplicates.
+    /// were ordered. The host resubmits their bodies under the replica's own client id. Until then they stay in the
+    /// journal and count against the pool's bound. Every replica that held such a request resubmits it, so the
+    /// application must detect the duplicates.
     pub fn take_orphans(&mut self, count_max: usize) -> Vec<Sealed<Request>> {
         self.pending.take_orphans(count_max)
     }
 
-    /// Drops the requests of ended sessions. The removal scans the whole pool, and a client with many identities can
-    /// end a session in every instance, so the removal is rate-limited.
+    /// Drops the pending requests of client sessions that have ended. The removal scans the whole pool, and a client
+    /// with many identities can end a session in every instance, so the removal is rate-limited.
     fn remove_ended_when_due(&mut self, now: Time) {
         if self.ended_deadline().is_some_and(|due| now >= due) {
             self.ended_at = None;
@@ -210,13 +213,13 @@ impl Replica {
         self.regencies.current
     }
 
-    /// Whether the current regency has begun on this replica, that is, its SYNC has arrived.
+    /// Whether the change to the current leader is complete on this replica, that is, its SYNC message has arrived.
     #[must_use]
     pub fn is_synced(&self) -> bool {
         self.regencies.is_synced()
     }
 
-    /// Why this replica last asked for another regency, or followed others into it.
+    /// Why this replica last asked for a leader change, or followed other replicas into one.
     #[must_use]
     pub const fn last_stop_reason(&self) -> Option<StopReason> {
         self.regencies.reason
@@ -246,7 +249,8 @@ impl Replica {
     }
 
     /// The session number that the host recommends to a client whose session has ended. The number is high enough to
-    /// survive the next evictions of clients.
+    /// survive the next evictions from the full table of clients, each of which ends all lower sessions of unknown
+    /// clients.
     #[must_use]
     pub fn next_session(&self, client: Client) -> SessionId {
         self.sessions.next_session(client)
@@ -331,7 +335,8 @@ impl Replica {
         let answer = match self.admit(now, &request, admission) {
             Ok(is_new) => {
                 self.promises.regain(digest);
-                // A body may be kept because a batch names it, although it will never be ordered for its client.
+                // The pool may keep a body because a batch names it, although the client's session has ended. The
+                // client then gets no acknowledgement.
                 let is_open = self.sessions.state_of(id) != RequestState::Ended && self.sessions.reaches(id);
                 let has_capacity = !is_open || self.pending.promise_submitted(digest, sponsor, &self.limits);
                 if is_new {
@@ -352,7 +357,8 @@ impl Replica {
         }
     }
 
-    /// Admits a request. If a batch needs it and the pool is full, bodies that no batch needs are dropped first.
+    /// Adds a request to the pool of pending requests. If a batch needs it and the pool is full, bodies that no batch
+    /// needs are dropped first.
     pub(crate) fn admit(&mut self, now: Time, request: &Sealed<Request>, admission: Admission) -> Result<bool, Answer> {
         let admitted = self.pending.admit(now, request, admission, &self.sessions, &self.limits);
         if admission != Admission::Needed || admitted != Err(Answer::Overloaded) {
@@ -362,14 +368,15 @@ impl Replica {
         if self.made_space_at.replace(now_open) != Some(now_open) {
             self.pending.make_space(&instance::named(&self.instances));
         }
-        // Each replica's pool may be full of different bodies from batches that were never decided.
+        // Let the bodies of the next batch exceed the pool's bound. Otherwise the group could be stuck, with each
+        // replica's pool full of different bodies from batches that were never decided.
         let next = self.instances.get(&self.delivered.next());
         let is_next = next.is_some_and(|next| next.incomplete().any(|it| it.missing.contains(&request.digest())));
         let admission = if is_next { Admission::NeededNext } else { Admission::Needed };
         self.pending.admit(now, request, admission, &self.sessions, &self.limits)
     }
 
-    /// Delivers what is decided and complete, in instance order (Alg. 1 lines 15 to 20).
+    /// Delivers the decided batches whose request bodies are all here, in instance order (Alg. 1 lines 15 to 20).
     pub(crate) fn deliver_ready(&mut self, now: Time, actions: &mut Vec<Action>) {
         while !self.is_installing() {
             let next = self.delivered.next();
@@ -417,7 +424,8 @@ impl Replica {
                 self.pending.release_orphan(&request);
                 requests.push(request);
             } else if is_promised && self.sessions.state_of(id) == RequestState::Ended {
-                // An earlier request of the batch ended its session.
+                // An earlier request of the batch ended this acknowledged request's session. Keep the request, so that
+                // the host can resubmit it.
                 self.pending.adopt_orphans([request]);
             }
         }
@@ -463,12 +471,13 @@ impl Replica {
         self.regencies.is_synced() && !self.is_silent() && !self.is_installing()
     }
 
-    /// Whether this instance is in the window of open instances.
+    /// Whether this instance is among those that may be in progress: the `instances_open_max` after the last delivery.
     pub(crate) fn is_open(&self, instance: InstanceId) -> bool {
         instance > self.delivered && instance.0 - self.delivered.0 <= self.limits.instances_open_max
     }
 
-    /// The instance with this number, if it is open or early enough to be kept.
+    /// The state of instance `id`, created if needed. `None` if the instance is delivered, or too far ahead to buffer
+    /// messages for.
     pub(crate) fn instance_mut(&mut self, id: InstanceId) -> Option<&mut Instance> {
         let kept = self.limits.instances_open_max + self.limits.instances_early_max;
         if id <= self.delivered || id.0 - self.delivered.0 > kept {

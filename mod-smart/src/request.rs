@@ -18,7 +18,7 @@ pub struct Request {
     pub body: Bytes,
 }
 
-/// Whether `requests` sealed requests with a total size of `bytes` hold anything more than empty requests of replicas.
+/// Whether `requests` signed requests with a total size of `bytes` hold anything more than empty requests of replicas.
 #[must_use]
 pub fn have_content(requests: usize, bytes: usize) -> bool {
     let id = RequestId { client: Client::Replica(ReplicaId(0)), session: SessionId(0), sequence: NO_REQUEST };
@@ -35,7 +35,7 @@ impl Request {
         digest_of(self.id, &self.body)
     }
 
-    /// Seals the request with its client's key.
+    /// Signs the request with its client's key, and encodes it.
     #[must_use]
     pub fn seal(self, group: GroupId, signer: &dyn Signer) -> Sealed<Self> {
         let digest = self.digest();
@@ -46,8 +46,9 @@ impl Request {
         Sealed::assemble(self, Seal::Request { digest }, writer.finish())
     }
 
-    /// Builds and seals a request in one buffer. The buffer begins with the frame header that `head` returns for the
-    /// sealed request's length. Returns the whole buffer and the request.
+    /// Builds and signs a request in one buffer, without copying its body. `write` appends the body. The buffer begins
+    /// with the frame header that `head` returns for the encoded request's length. Returns the whole buffer and the
+    /// request.
     ///
     /// # Panics
     /// `write` does not write `body_bytes`.
@@ -91,8 +92,8 @@ impl Sealed<Request> {
         Ok(Self::assemble(request, Seal::Request { digest }, bytes))
     }
 
-    /// Decodes a request without verifying its seal. For requests from the local journal, or from a decision with its
-    /// proof.
+    /// Decodes a request without verifying the client's signature. For requests from the local journal, or from a
+    /// decision with its proof.
     ///
     /// # Errors
     /// The bytes are not a request.
@@ -102,15 +103,15 @@ impl Sealed<Request> {
         Ok(Self::assemble(request, Seal::Request { digest }, bytes))
     }
 
-    /// Tells the replica through whom the request was submitted. Without a sponsor, every client has its own share of
-    /// the pool.
+    /// Tells the replica through which member, organisation or key the request was submitted. All clients of one
+    /// sponsor share a byte limit in the request pool; without a sponsor, every client has its own.
     #[must_use]
     pub const fn sponsored_by(mut self, sponsor: Sponsor) -> Self {
         self.sponsor = Some(sponsor);
         self
     }
 
-    /// Verifies the seal of a request that was decoded as [`Self::trusted`].
+    /// Verifies the client's signature of a request that was decoded as [`Self::trusted`].
     pub(crate) fn has_valid_seal(&self, group: GroupId, keyring: &dyn Keyring) -> bool {
         let (client, preimage) = (self.value().id.client, preimage(group, self.digest()));
         parse(self.bytes().clone()).is_ok_and(|(_, signature)| keyring.verify_client(client, &preimage, &signature))
@@ -155,8 +156,8 @@ fn preimage(group: GroupId, digest: Digest) -> Vec<u8> {
     Domain::Request.preimage(group, &[&digest.0])
 }
 
-/// A sequence number that no request has. An answer with this number tells the client that sessions are open from the
-/// session in that answer on.
+/// A sequence number that no request has. An answer with this number answers no request: its session field tells the
+/// client the lowest session number that it may still use.
 pub const NO_REQUEST: crate::id::Sequence = crate::id::Sequence(0);
 
 #[cfg(test)]

@@ -14,19 +14,20 @@ pub struct Sealed<M> {
     value: M,
     seal: Seal,
     bytes: Bytes,
-    /// Set only on a request's path from the host to the replica.
+    /// The member, organisation or key through which a request was submitted. Set only on the request's way from the
+    /// host to the replica.
     pub(crate) sponsor: Option<Sponsor>,
 }
 
 /// How the origin of a sealed value is known.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Seal {
-    /// It came over an authenticated link. Parts that a third party must verify carry their own signatures.
+    /// The value came over an authenticated link. Parts that a third party must verify carry their own signatures.
     Link {
         /// The replica at the other end.
         sender: ReplicaId,
     },
-    /// A client's signature over this digest.
+    /// The value is a request, and its client has signed this digest.
     Request { digest: Digest },
 }
 
@@ -102,7 +103,8 @@ pub enum Reject {
     Decision,
 }
 
-/// The kinds of statement that are signed in this protocol. No two kinds share a preimage.
+/// The kinds of statement that are signed in this protocol. The signed bytes name the kind, so a signature of one kind
+/// is never valid for another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Domain {
     /// A client's request.

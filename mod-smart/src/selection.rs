@@ -1,9 +1,9 @@
 //! The selection rule of a leader change, as pure functions over the *collects*: the STOPDATA messages in a SYNC.
 //!
-//! *The valid WRITE certificate of the highest epoch among the collects binds the instance; if none of them has one,
-//! the instance is unbound.* A decision implies a quorum that held the certificate durably, and the collects of any
-//! quorum intersect every quorum in a correct replica, so a decided batch is always bound. Every replica computes this
-//! for itself.
+//! *The valid WRITE certificate of the highest epoch among the collects binds the instance, so that the new leader must
+//! propose that batch; if none of them has one, the instance is unbound.* A decision implies a quorum that held the
+//! certificate durably, and the collects of any quorum intersect every quorum in a correct replica, so a decided batch
+//! is always bound. Every replica computes this for itself.
 //!
 //! That holds above the last delivery that the collects prove ([`base`]). A replica that delivered an instance no
 //! longer reports a certificate for it, so an older certificate in another collect may be for another batch. Up to the
@@ -22,15 +22,16 @@ use crate::synchronization::{Claim, Evidence, SignedStopData};
 pub enum Binding<'a> {
     /// The instance is decided, with this proof.
     Decided(&'a Proof),
-    /// A quorum wrote this batch; no other may be proposed.
+    /// A quorum cast WRITE for this batch, so the new leader may propose no other.
     Written(&'a WriteCertificate),
-    /// No replica can have decided the instance, so any valid batch may be proposed. For an instance up to the
-    /// [`base`], this only means that no STOPDATA has the proof of the decision, and nothing may be proposed.
+    /// No replica can have decided the instance, so any valid batch may be proposed. For an instance up to the last
+    /// proven delivery ([`base`]), this only means that no STOPDATA has the proof of the decision, and nothing may be
+    /// proposed.
     Unbound,
 }
 
 impl Binding<'_> {
-    /// The digest of the only batch that may be proposed, if the instance is bound.
+    /// The digest of the only batch that the new leader may propose. `None` if the leader change prescribes no batch.
     #[must_use]
     pub const fn digest(&self) -> Option<Digest> {
         match self {
@@ -55,7 +56,8 @@ pub fn base(collects: &[SignedStopData]) -> InstanceId {
     collects.iter().map(|collect| collect.data.delivered_through()).max().unwrap_or_default()
 }
 
-/// Applies the selection rule to one instance.
+/// Computes from the STOPDATA messages of a SYNC which batch, if any, the new leader must propose for this instance: a
+/// decided one, or else that of the WRITE certificate with the highest epoch.
 #[must_use]
 pub fn binding(instance: InstanceId, collects: &[SignedStopData]) -> Binding<'_> {
     let claims = || collects.iter().flat_map(|collect| &collect.data.claims).filter(|c| c.instance() == instance);
@@ -93,7 +95,8 @@ pub fn holders(written: &WriteCertificate, collects: &[SignedStopData]) -> Voter
     collects.iter().filter(|collect| collect.data.claims.iter().any(shows)).map(|collect| collect.sender).collect()
 }
 
-/// The highest bound instance. Unbound instances below it are filled with batches that may be empty.
+/// The highest instance for which the STOPDATA messages hold a decision or a WRITE certificate. The new leader fills
+/// the free instances below it with batches that may be empty.
 #[must_use]
 pub fn highest_bound(collects: &[SignedStopData]) -> InstanceId {
     let claims = collects.iter().flat_map(|collect| &collect.data.claims).map(Claim::instance);

@@ -19,7 +19,8 @@ pub struct Sessions {
     clients: BTreeMap<Client, ClientSessions>,
     /// The keys of `clients`, sorted by the last instance that ordered a request of each.
     activity: BTreeSet<(InstanceId, Client)>,
-    /// The greatest session of any evicted client.
+    /// The greatest session number of any evicted client. A client that is not in the table must use a higher number,
+    /// so no replay succeeds.
     floor: SessionId,
     /// The greatest session of any client, evicted or not.
     highest: SessionId,
@@ -30,7 +31,7 @@ pub struct Sessions {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct ClientSessions {
     open: BTreeMap<SessionId, Window>,
-    /// The greatest session that ended.
+    /// The greatest session number of this client that has ended. No new session may have this number or a lower one.
     ended: SessionId,
     /// The last instance that ordered a request of this client.
     active: InstanceId,
@@ -45,11 +46,11 @@ struct Window {
 /// The state of a request id in its client's session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RequestState {
-    /// Not yet ordered, inside its window.
+    /// The request is not ordered yet, and its sequence number is within its session's window, so it can be ordered.
     Fresh,
     /// A body was ordered under this id.
     Ordered,
-    /// The sequence number is at or beyond the end of the session's window.
+    /// The sequence number is too far ahead of the lowest unordered number in its session.
     Beyond,
     /// The request's session has ended.
     Ended,
@@ -90,9 +91,9 @@ impl Sessions {
         }
     }
 
-    /// Whether the request's session number is plausible. An evicted client's last session becomes the floor, and a
-    /// number at the end of the range would leave no space above it. So the floor may rise only in small steps, and a
-    /// client that learns it finds a valid number just above.
+    /// Whether the request's session number is plausible. When a client is evicted, new clients must use numbers above
+    /// its last session, and a number at the end of the range would leave them none. So that lower limit may rise only
+    /// in small steps, and a client that learns it finds a valid number just above.
     #[must_use]
     pub fn reaches(&self, id: RequestId) -> bool {
         id.session <= self.reach()
@@ -128,10 +129,10 @@ impl Sessions {
         SessionId(ended.0.saturating_add(1))
     }
 
-    /// The number under which this client should begin a session. A number just above the floor may be ended by the
-    /// next eviction. A number above all others lasts until a client that comes later is evicted. But the result stays
-    /// below the highest plausible number: a faulty client can take that number, and a client that followed it there
-    /// could never begin another session.
+    /// The number under which this client should begin a session. A number just above the lowest allowed one may be
+    /// ended by the next eviction. A number above all others lasts until a client that comes later is evicted. But the
+    /// result stays below the highest plausible number: a faulty client can take that number, and a client that
+    /// followed it there could never begin another session.
     pub(crate) fn next_session(&self, client: Client) -> SessionId {
         let may_be_evicted = self.floor.0 > 0 && !self.clients.contains_key(&client);
         let ceiling = SessionId(self.reach().0 - SESSIONS_SPARE);
@@ -181,7 +182,7 @@ impl Sessions {
         }
     }
 
-    /// The bytes of this state; equal states have equal bytes.
+    /// Encodes the table of sessions. Equal tables have equal bytes.
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let mut writer = Writer::with_capacity(1024);
@@ -204,8 +205,8 @@ impl Sessions {
         writer.finish()
     }
 
-    /// Decodes the state, for windows of this width. Accepts only the bytes that [`Sessions::encode`] produces: a
-    /// quorum signs the digest of a state, and two encodings would have two digests.
+    /// Decodes a table of sessions whose windows span `width` sequence numbers. Accepts only the bytes that
+    /// [`Sessions::encode`] produces: a quorum signs the digest of a state, and two encodings would have two digests.
     ///
     /// # Errors
     /// The bytes are not such a state.

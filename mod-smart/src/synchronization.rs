@@ -1,8 +1,9 @@
 //! The messages of the synchronization phase: STOPDATA, and the SYNC that a quorum of them forms (thesis, algorithm 3).
 //!
 //! A STOPDATA is signed and names the regency that its sender enters, so it cannot be replayed in another one. A SYNC
-//! is transferable: it proves that its regency began and what every instance is bound to, so a replica may skip any
-//! number of regencies to join it. The leader adds no signature of its own, because only it receives the parts.
+//! is transferable: it proves that its regency began and which batches the new leader must propose again, so a replica
+//! may skip any number of regencies to join it. The leader adds no signature of its own, because only it receives the
+//! STOPDATA messages.
 
 use crate::certificate::{Proof, WriteCertificate};
 use crate::checkpoint::StableCheckpoint;
@@ -49,8 +50,8 @@ impl Evidence {
     }
 }
 
-/// A replica's evidence about an instance before or after its last delivered one. An instance without evidence has no
-/// claim. The lack of evidence is not encoded as a certificate of epoch 0, because 0 is a valid epoch.
+/// A STOPDATA's evidence about an instance before or after its sender's last delivered one. An instance without
+/// evidence has no claim. The lack of evidence is not encoded as a certificate of epoch 0, because 0 is a valid epoch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Claim {
     /// The WRITE certificate of the highest epoch that the replica holds for the instance.
@@ -86,8 +87,8 @@ pub struct StopData {
     /// The evidence for the last delivered instance. While too few decisions have followed a state transfer or the
     /// start of the group, this is the evidence for that transferred or initial state instead.
     pub delivered: Evidence,
-    /// The proofs of the other deliveries in the last one's window, and the evidence about the open instances after it.
-    /// At most one claim for each instance, in order.
+    /// The proofs of the earlier deliveries that may have been open together with the last one, and the evidence about
+    /// the open instances after it. At most one claim for each instance, in order.
     pub claims: Vec<Claim>,
 }
 
@@ -108,9 +109,10 @@ impl StopData {
         })
     }
 
-    /// Whether the proof of the last delivery comes with the proofs of the earlier instances in its window. One proof
-    /// says nothing about those instances, and another replica's certificate must not override their decisions. With a
-    /// window of one there are no such instances, and replicas of the first release accept no claim about earlier ones.
+    /// Whether the proof of the last delivery comes with the proofs of the earlier instances that may have been open
+    /// together with it. One proof says nothing about those instances, and another replica's certificate must not
+    /// override their decisions. With a `window` of one there are no such instances, and replicas of release 0.1.0
+    /// accept no claim about earlier ones.
     #[must_use]
     pub fn is_grounded(&self, window: u64) -> bool {
         if window == 1 {
@@ -136,8 +138,9 @@ impl StopData {
         Domain::StopData.preimage(group, &[&codec::encode(self, 512)])
     }
 
-    /// Verifies that epochs are below the regency, that instances are in order and within the widest window around the
-    /// last delivery, that claims up to that delivery are proofs, and that all signatures are valid.
+    /// Verifies that epochs are below the regency, that instances are in order and no further from the last delivery
+    /// than the largest number of open instances allows, that claims up to that delivery are proofs, and that all
+    /// signatures are valid.
     fn verify(&self, view: &View, keyring: &dyn Keyring) -> Result<(), Reject> {
         self.delivered.verify(view, keyring)?;
         let last = self.delivered.instance();
@@ -186,7 +189,8 @@ pub struct Sync {
 }
 
 impl Sync {
-    /// Whether every STOPDATA proves the window of its last delivery: see [`StopData::is_grounded`].
+    /// Whether every STOPDATA proves, with its last delivery, the instances that may have been open together with that
+    /// one: see [`StopData::is_grounded`].
     #[must_use]
     pub fn is_grounded(&self, window: u64) -> bool {
         self.collects.iter().all(|collect| collect.data.is_grounded(window))

@@ -8,7 +8,7 @@ use fabric_proto::{ChannelId, Envelope, EnvelopeOutline};
 
 use super::{EnvelopeReject, admit_envelope};
 
-/// An envelope that is known to decode.
+/// An ordinary envelope whose form has been checked, so that it is known to decode.
 #[derive(Debug)]
 pub(crate) enum CheckedEnvelope<'a> {
     Outlined {

@@ -1,7 +1,7 @@
-//! Splits a cut that is too large to be stored or sent as one block. Fabric has no such rule.
+//! Splits the envelopes cut for one block if they are too large to be stored or sent. Fabric has no such rule.
 //!
-//! Every new group begins at level 1, so the rule must help there too. Below level 5 it touches only cuts that earlier
-//! releases could not store, and so changes no chain in their ledgers.
+//! Every new group begins at rule level 1, so the splitting must help there too. Below level 5 it touches only cuts
+//! that earlier releases could not store, and so changes no chain in their ledgers.
 
 use bytes::Bytes;
 
@@ -10,7 +10,8 @@ use crate::legacy;
 use crate::level::Level;
 use crate::limits::BLOCK_DATA_BYTES_MAX;
 
-/// Turns cuts into the data of blocks, splitting each cut that is too large for one block.
+/// Turns each list of envelopes that the block cutter produced into the data of one block, or of several if it is too
+/// large for one.
 pub(super) fn split(level: Level, cuts: Cuts<Bytes>) -> Cuts<Bytes> {
     let bytes_max =
         if level.allows_oversized_blocks() { legacy::BLOCK_DATA_BYTES_MAX } else { BLOCK_DATA_BYTES_MAX as usize };

@@ -1,4 +1,4 @@
-//! From level 5 on, a configuration whose cost is out of proportion to its size is skipped unread.
+//! From rule level 5 on, a configuration is skipped unread if checking it costs far more than its size justifies.
 //!
 //! No correct frontend or member of this release submits such a configuration. Earlier releases could, so lower levels
 //! still read it. Members also vote for such a command without reading it. If they refused it, members before and after
@@ -11,13 +11,14 @@ use fabric_proto::Envelope;
 
 use crate::level::Level;
 
-/// From level 5 on, bounds the cost of reading a CONFIG envelope that is to follow `current`.
+/// From rule level 5 on, bounds the cost of parsing and verifying a CONFIG envelope that is to follow `current`.
 pub(crate) fn check_transaction(level: Level, current: &ChannelConfig, envelope: &Envelope) -> Result<(), ConfigError> {
     check(level, || bounds::check_transaction(current.bundle(), envelope))
 }
 
-/// Below level 5, refuses a CONFIG envelope from a frontend whose useless signatures are too costly to verify. This
-/// cannot block the group: if one member holds the envelope anyway, the others accept it from that member.
+/// Below rule level 5, refuses a CONFIG envelope from a frontend whose signatures that no policy needs are too costly
+/// to verify. This cannot block the group: if one member holds the envelope anyway, the others accept it from that
+/// member.
 pub(crate) fn check_arriving(level: Level, current: &ChannelConfig, envelope: &Envelope) -> Result<(), ConfigError> {
     if !level.reads_costly_configurations() {
         return Ok(());
@@ -26,7 +27,8 @@ pub(crate) fn check_arriving(level: Level, current: &ChannelConfig, envelope: &E
     bounds::check_useless_signatures(current.bundle(), envelope).map_err(refuse)
 }
 
-/// From level 5 on, bounds the cost of reading the block with which a channel is to be opened or taken up.
+/// From rule level 5 on, bounds the cost of parsing the config block with which a channel is to be opened, or continued
+/// from another group.
 pub(crate) fn check_block(level: Level, block: &Bytes) -> Result<(), ConfigError> {
     check(level, || bounds::check_block(block))
 }

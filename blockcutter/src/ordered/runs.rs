@@ -16,9 +16,9 @@ use crate::limits::{PAGE_DIGESTS, RUN_DIGESTS_MIN};
 pub(crate) struct Runs {
     sealed: VecDeque<Bytes>,
     loose: Vec<EnvelopeDigest>,
-    /// Digests in `sealed` and `loose`.
+    /// How many digests `sealed` and `loose` hold together, including evicted ones.
     stored: usize,
-    /// Digests at the start of the first page that have left the queue.
+    /// How many digests at the start of the first page are evicted. They stay stored, because pages are immutable.
     evicted: usize,
 }
 
@@ -39,18 +39,20 @@ impl Runs {
         self.stored
     }
 
-    /// The immutable runs, including the evicted digests in the first page.
+    /// The immutable arrays (runs) in which the digests are stored, oldest first. The first may begin with evicted
+    /// digests.
     pub(crate) fn sealed(&self) -> impl Iterator<Item = &Bytes> {
         self.sealed.iter()
     }
 
-    /// The runs without the evicted digests.
+    /// The immutable arrays (runs) in which the digests are stored, without the evicted digests at the start of the
+    /// first.
     pub(crate) fn sealed_live(&self) -> impl Iterator<Item = Bytes> {
         let start = |number| if number == 0 { self.evicted * DIGEST_BYTES } else { 0 };
         self.sealed.iter().enumerate().map(move |(number, run)| run.slice(start(number)..))
     }
 
-    /// The digests after the last run.
+    /// The newest digests, which are too few to form an immutable run yet.
     pub(crate) fn loose(&self) -> &[u8] {
         self.loose.as_flattened()
     }
@@ -86,7 +88,8 @@ impl Runs {
         }
     }
 
-    /// Replaces each page by the equal one of `other`, if there is one, so that only one of them takes memory.
+    /// Replaces each full page of digests by the equal one of `other`, if there is one, so that only one of them takes
+    /// memory.
     pub(super) fn share_with(&mut self, other: &Self) {
         let pages = self.stored / PAGE_DIGESTS;
         for page in self.sealed.range_mut(..pages) {
@@ -98,7 +101,8 @@ impl Runs {
         }
     }
 
-    /// Merges the loose digests and the shorter runs before them into one run, like a carry in a binary counter.
+    /// Merges the newest digests and the shorter runs before them into one immutable run, like a carry in a binary
+    /// counter.
     fn seal(&mut self) {
         let digests = PAGE_DIGESTS.min(1 << self.stored.trailing_zeros());
         let first = self.sealed.len() - (digests / RUN_DIGESTS_MIN).ilog2() as usize;

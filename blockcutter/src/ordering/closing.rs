@@ -1,4 +1,4 @@
-//! Counts the votes to close a chain.
+//! Counts the members' votes to close a chain, so that its channel name can be used again.
 
 use fabric_proto::ChannelId;
 use mod_smart::{ReplicaId, Voters};

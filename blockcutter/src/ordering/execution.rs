@@ -1,7 +1,8 @@
 //! The execution of one decision, which leaves the hashing of its blocks to the caller.
 //!
-//! Only the chain of headers is serial. So blocks are numbered as they are cut, and linked when the hashes of their
-//! data are known. Before a command reads or changes a tip, all earlier blocks are linked.
+//! Only the chain of headers is serial. So blocks are numbered as they are cut, and *linked* (given their hashes) when
+//! the hashes of their data are known. Before a command reads or changes a chain's last block, all earlier blocks are
+//! linked.
 
 use bytes::Bytes;
 use fabric_proto::block::data_hash;
@@ -12,14 +13,15 @@ use crate::command::{self, Command};
 use crate::ordered::EnvelopeDigest;
 use crate::output::{Output, SkipReason};
 
-/// The execution of one decision. The tips of the chains are valid again only after [`Self::finish`].
+/// The execution of one decision. Blocks are cut without their hashes, so each chain's last header hash is right again
+/// only after [`Self::finish`].
 #[derive(Debug)]
 #[must_use]
 pub struct Execution<'a> {
     ordering: &'a mut Ordering,
     at: InstanceId,
     out: &'a mut Vec<Output>,
-    /// The index in `out` from which on the blocks lack their hashes.
+    /// The position in `out` from which on the blocks still lack their hashes.
     linked: usize,
 }
 

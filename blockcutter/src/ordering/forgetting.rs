@@ -1,4 +1,4 @@
-//! Garbage collection of old channels, from [`crate::Level::FORGETTING`] on, and of their digests.
+//! Garbage collection of moved and idle channels, from [`crate::Level::FORGETTING`] on, and of old envelope digests.
 //!
 //! Without it, past channels would fill a group's state and prevent new channels from opening.
 
@@ -16,8 +16,8 @@ use crate::ordered::OrderedDigests;
 use crate::ordering::Ordering;
 use crate::output::Output;
 
-/// What remains of a channel that has moved. It keeps the channel from opening again, lets late envelopes be
-/// resubmitted, and tells a lagging member where the chain ends in this group.
+/// What remains of a channel that has moved to another group. This record keeps the channel from opening again, lets
+/// late envelopes be resubmitted, and tells a lagging member where the chain ends in this group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Tombstone {
     pub(crate) opened_at: Tip,
@@ -27,9 +27,9 @@ pub(crate) struct Tombstone {
 }
 
 impl Tombstone {
-    /// Outputs late envelopes for resubmission. This group no longer has the last configuration, so it cannot validate
-    /// an envelope that names it. The sequence is lowered, which makes the next group validate the envelopes on
-    /// execution.
+    /// Outputs envelopes that were ordered after their channel moved, for resubmission to the next group. This group
+    /// has dropped the last configuration, so it cannot validate an envelope that names it. The config sequence is
+    /// lowered, which makes the next group validate the envelopes on execution.
     pub(crate) fn output_left_over(&self, channel: ChannelId, sequence: u64, given: Vec<Bytes>, out: &mut Vec<Output>) {
         let mut envelopes = Vec::new();
         for envelope in given {
@@ -45,7 +45,8 @@ impl Tombstone {
 }
 
 impl Ordering {
-    /// Replaces each channel that has moved by a tombstone.
+    /// Replaces each channel that has moved to another group by a [`Tombstone`], which keeps only where its chain began
+    /// and ended here.
     pub(crate) fn forget_moved(&mut self) {
         self.chains.retain(|channel, chain| {
             if chain.is_moved {
@@ -56,8 +57,9 @@ impl Ordering {
         });
     }
 
-    /// Starts the next period once the current one has enough envelopes. Each channel then forgets the digests that are
-    /// neither among the group's newest envelopes nor among its own.
+    /// Starts the next period of duplicate detection once the group has ordered enough envelopes in the current one.
+    /// Each channel then forgets the digests that are neither among the group's newest envelopes nor among its own last
+    /// `ORDERED_DIGESTS_MAX`.
     pub(crate) fn end_period_if_due(&mut self) {
         if usize::from(self.period_envelopes) < PERIOD_ENVELOPES_MIN {
             return;
@@ -69,9 +71,9 @@ impl Ordering {
         }
     }
 
-    /// A node serves at most [`CHANNELS_MAX`] channels. If the group has more, administrators have removed some, and
-    /// the group is not told which. The channels that have been idle longest stay open but lose their de-duplication
-    /// memory, which is nearly all of their cost.
+    /// Frees the memory of idle channels. A node serves at most [`CHANNELS_MAX`] channels. If the group has more,
+    /// administrators have removed some, and the group is not told which. The channels that have been idle longest stay
+    /// open but lose their digests for duplicate detection, which is nearly all of their cost.
     pub(crate) fn forget_idle(&mut self, now: InstanceId) {
         let is_idle =
             |chain: &Chain| !chain.cutter.is_open() && now.0.saturating_sub(chain.active_at.0) >= IDLE_INSTANCES_MIN;

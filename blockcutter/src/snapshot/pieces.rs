@@ -1,4 +1,4 @@
-//! The placement of a snapshot's large, *lasting* parts: config blocks and runs of digests.
+//! The placement of a snapshot's large, *lasting* parts: config blocks and runs of envelope digests.
 //!
 //! Below [`Level::COMPACT`] they lie among the other fields. From that level on they follow all fields, each as a piece
 //! that begins a chunk. The fields change with every checkpoint; the lasting parts keep their chunks and digests.
@@ -11,7 +11,7 @@ use crate::level::Level;
 use crate::limits::{ORDERED_DIGESTS_MAX, PAGE_DIGESTS, REMEMBERED_DIGESTS_MAX, RUN_DIGESTS_MIN};
 use crate::ordered::{EnvelopeDigest, OrderedDigests, Runs};
 
-/// Writes a snapshot without copying its config blocks and runs of digests.
+/// Writes a snapshot without copying its config blocks and arrays of envelope digests.
 pub(super) struct PieceWriter {
     pub(super) fields: Writer,
     pieces: Vec<Bytes>,
@@ -29,8 +29,8 @@ impl PieceWriter {
         self.lasting(block.clone());
     }
 
-    /// Writes a de-duplication memory. The compact format includes the evicted digests of the first page, so that the
-    /// page does not change.
+    /// Writes a channel's digests of recently ordered envelopes. The compact format includes the evicted digests at the
+    /// start of the first page, so that the page's bytes, and so its chunk, stay the same between checkpoints.
     pub(super) fn ordered(&mut self, runs: &Runs) {
         if self.is_compact {
             self.fields.count(runs.stored());
@@ -62,11 +62,13 @@ impl PieceWriter {
     }
 }
 
-/// The config blocks and runs of digests that are still to be read. `None` in formats that put them among the fields.
+/// The unread rest of a snapshot's last section, which holds the config blocks and the envelope digests. `None` in
+/// formats that put these among the other fields.
 pub(super) struct LastingParts(Option<Bytes>);
 
 impl LastingParts {
-    /// Reads the total size of the lasting parts, and splits them off the end of the reader.
+    /// Reads the total size of the snapshot's config blocks and envelope digests, and splits that section off the end
+    /// of the reader.
     pub(super) fn split_off(reader: &mut Reader, level: Level) -> Result<Self, CodecError> {
         if level.has_flat_snapshots() {
             return Ok(Self(None));
@@ -84,7 +86,7 @@ impl LastingParts {
         }
     }
 
-    /// Reads a de-duplication memory; none if it holds a digest twice.
+    /// Reads a channel's digests of recently ordered envelopes. `None` if a digest occurs twice.
     pub(super) fn ordered(&mut self, reader: &mut Reader, level: Level) -> Result<Option<OrderedDigests>, CodecError> {
         let stored = reader.u32()? as usize;
         let least = stored.min(ORDERED_DIGESTS_MAX);

@@ -1,4 +1,4 @@
-//! Whether the consenters can certify the blocks under a configuration.
+//! Whether the consenters can sign blocks that are valid under a configuration: as a quorum, and for BlockValidation.
 
 use std::fmt::{self, Write};
 
@@ -7,8 +7,8 @@ use fabric_channel::Policy;
 use super::Stops;
 use super::consenters::{ValidatedConsenters, name};
 
-/// Refuses an update after which the consenters certainly cannot certify a block. It passes if they could not before
-/// either, and it costs them neither their quorum nor further signers.
+/// Refuses an update after which the consenters' signatures certainly cannot make a block valid. The update passes if
+/// that was so before too, and it neither costs them their quorum nor increases the number of missing signers.
 pub fn check_update(now: &ValidatedConsenters<'_>, then: &ValidatedConsenters<'_>) -> Result<(), Stops> {
     let lacking = |consenters: &ValidatedConsenters<'_>| consenters.signers_lacking().unwrap_or(usize::MAX);
     let loses_quorum = !then.has_quorum() && (now.has_quorum() || then.invalid().count() > now.invalid().count());
@@ -18,7 +18,7 @@ pub fn check_update(now: &ValidatedConsenters<'_>, then: &ValidatedConsenters<'_
     }
 }
 
-/// Why the consenters certainly cannot certify, and the remedy.
+/// Why the consenters' signatures certainly cannot make a block valid, and the remedy. `None` if they can.
 pub fn flaw(consenters: &ValidatedConsenters<'_>) -> Option<String> {
     cause(consenters).map(|cause| format!("{cause}; {}", remedy(consenters)))
 }
@@ -98,5 +98,5 @@ impl Write for BoundedText {
 
 const POLICY_TEXT_BYTES_MAX: usize = 400;
 
-/// The most consenters that a message names for one cause.
+/// The most consenters that an error message names for one cause.
 const SHOWN_MAX: usize = 8;

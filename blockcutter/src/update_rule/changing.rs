@@ -1,4 +1,4 @@
-//! Whether a configuration can be read and changed again.
+//! Whether a channel can still be read, and its configuration changed again, under a configuration.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -110,7 +110,8 @@ pub fn batch_limit_too_low(config: &ChannelConfig) -> Option<String> {
     })
 }
 
-/// Why nobody can change the first unchangeable element in this scope. Skips elements that were unchangeable `before`.
+/// Finds the first group, value or policy in this scope whose `mod_policy` nobody can satisfy, and says why. Skips
+/// elements that were unchangeable `before`.
 pub fn unchangeable(config: &ChannelConfig, before: Option<&ChannelConfig>, scope: Scope) -> Option<String> {
     let (mut old, mut found) = (BTreeSet::new(), None);
     if let Some(before) = before {
@@ -129,7 +130,7 @@ pub fn unchangeable(config: &ChannelConfig, before: Option<&ChannelConfig>, scop
 }
 
 fn for_each_unchangeable<'a>(config: &'a ChannelConfig, scope: Scope, visit: &mut dyn FnMut(Element<'a>)) {
-    // Cached by policy, because one policy governs many elements.
+    // Cache for each policy whether anybody can satisfy it, because one policy is the `mod_policy` of many elements.
     let mut verdicts = BTreeMap::new();
     let mut is_possible = |policy: &Policy| {
         *verdicts.entry(std::ptr::from_ref(policy)).or_insert_with(|| policy.signers_lacking(&[], &|_| true).is_some())
@@ -144,9 +145,9 @@ fn for_each_unchangeable<'a>(config: &'a ChannelConfig, scope: Scope, visit: &mu
 /// Whether an element of a configuration belongs to the channel itself or to an organisation.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Scope {
-    /// In a group that cannot be removed.
+    /// The element is in a config group that cannot be removed, such as `/Channel` or `/Channel/Orderer`.
     Channel,
-    /// In an organisation, which can be removed and added again.
+    /// The element is in an organisation's config group, which can be removed and added again.
     Organization,
 }
 
@@ -166,7 +167,7 @@ pub fn for_each_element<'a>(config: &'a ChannelConfig, visit: &mut dyn FnMut(Ele
     }
 }
 
-/// Visits the group `/Channel/Orderer`, and all that lies in it.
+/// Visits the config group `/Channel/Orderer`, and every group, value and policy in it.
 pub fn for_each_of_orderers<'a>(config: &'a ChannelConfig, visit: &mut dyn FnMut(Element<'a>)) {
     if let Some(orderer) = config.bundle().tree().group("Orderer") {
         walk(config.bundle().policies(), "/Channel/Orderer", orderer, 1, visit);

@@ -1,4 +1,4 @@
-//! The consenters of a configuration, each with its signer as that configuration validates it.
+//! The consenters of a configuration, each with its block signing identity as validated by that configuration's MSPs.
 
 use fabric_channel::{ChannelConfig, Consenter, Identity, IdentityError};
 use mod_smart::settings::{GroupSettings, PLAIN};
@@ -6,7 +6,7 @@ use mod_smart::{GroupId, ReplicaId, View, Voters};
 
 use super::Signers;
 
-/// Some or all consenters of a configuration.
+/// Some or all consenters of a configuration, each with the result of validating its block signing identity.
 #[derive(Clone)]
 pub struct ValidatedConsenters<'a> {
     pub config: &'a ChannelConfig,
@@ -26,7 +26,8 @@ pub struct ValidatedConsenter<'a> {
 }
 
 impl<'a> ValidatedConsenters<'a> {
-    /// Validates the consenters where the settings of the nodes are not known, or do not matter.
+    /// Validates the consenters with the plain group settings (Byzantine faults, equal weights), for use where the
+    /// settings of the nodes are not known, or do not matter.
     pub fn plain(config: &'a ChannelConfig, signers: &'a Signers) -> Self {
         Self::new(config, signers, &PLAIN)
     }
@@ -53,23 +54,24 @@ impl<'a> ValidatedConsenters<'a> {
         consenters
     }
 
-    /// Whether these consenters can certify a block, if the unknown signers are the right ones.
+    /// Whether these consenters are a quorum and can satisfy BlockValidation, assuming the best of signing identities
+    /// that are unknown.
     pub fn can_certify(&self) -> bool {
         self.has_quorum() && self.signers_lacking() == Some(0)
     }
 
-    /// Whether a block can be certified with the consenters `ids`, but not without them.
+    /// Whether a block can get enough valid signatures with the consenters `ids`, but not without them.
     pub fn needs(&self, ids: &[u32]) -> bool {
         self.can_certify() && !self.only(|it| !ids.contains(&it.id)).can_certify()
     }
 
-    /// Whether the consenters whose signers are valid or unknown are a quorum.
+    /// Whether the consenters whose signing identities are valid or unknown are a quorum.
     pub fn has_quorum(&self) -> bool {
         let counting = self.members.iter().filter(|member| !matches!(member.signer, Some(Err(_))));
         self.view.as_ref().is_none_or(|view| view.is_quorum(counting.map(|member| member.replica).collect::<Voters>()))
     }
 
-    /// How many signers BlockValidation needs beyond the valid and the unknown ones. None if no orderers would help.
+    /// How many signers BlockValidation needs beyond the valid and the unknown ones. `None` if no orderers would help.
     pub fn signers_lacking(&self) -> Option<usize> {
         let is_among = |msp_id: &str| self.config.is_orderer_msp(msp_id);
         let lacking = self.config.block_policy().policy().signers_lacking(&self.valid(), &is_among)?;
@@ -106,7 +108,7 @@ impl<'a> ValidatedConsenters<'a> {
         })
     }
 
-    /// Whether a consenter here has the pinned key of `other`.
+    /// Whether one of these consenters has the same identifying (pinned) key as `other`.
     pub fn has(&self, other: &Consenter) -> bool {
         self.members.iter().any(|member| member.consenter.pinned_key() == other.pinned_key())
     }

@@ -12,13 +12,14 @@ pub struct Endpoint<'a> {
     pub address: String,
     /// The organisation that lists the endpoint. `None` for a global address.
     pub msp_id: Option<&'a String>,
-    /// The consenter at this address. Only a consenter's certificate is known, so any other endpoint counts as trusted.
+    /// The consenter at this address. Only consenters' TLS certificates are in the configuration, so peers are assumed
+    /// to trust any other endpoint.
     pub consenter: Option<&'a Consenter>,
     pub is_trusted: bool,
 }
 
-/// The endpoints that peers use. Peers trust each by the authorities of the organisation that lists it. The global
-/// addresses count only if no organisation lists any, and then with the authorities of all.
+/// The endpoints that peers use. Peers verify each with the TLS CAs of the organisation that lists it. The global
+/// addresses count only if no organisation lists any, and then with the TLS CAs of all.
 #[must_use]
 pub fn endpoints(config: &ChannelConfig) -> Vec<Endpoint<'_>> {
     let organizations = config.orderer_organizations().values();
@@ -41,7 +42,7 @@ pub fn endpoints(config: &ChannelConfig) -> Vec<Endpoint<'_>> {
     endpoints.collect()
 }
 
-/// Refuses an update that cuts all peers off, unless they were cut off for that cause before.
+/// Refuses an update after which no peer could find or trust an orderer, unless the same cause applied before.
 pub fn check_update(current: &ChannelConfig, next: &ChannelConfig) -> Result<(), Stops> {
     let new =
         [untrusted, unknown, unusable].into_iter().find_map(|flaw| flaw(next).filter(|_| flaw(current).is_none()));

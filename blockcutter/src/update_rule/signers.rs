@@ -9,9 +9,11 @@ use fabric_channel::{Consenter, serialise};
 /// channel only the members themselves can report them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Signers {
-    /// Serialized identities, keyed by their consenter's pinned key, which stays the same when the list is reordered.
+    /// Serialized identities, keyed by the key that identifies their consenter (its pinned key), which stays the same
+    /// when the list is reordered.
     learnt: BTreeMap<Bytes, Bytes>,
-    /// The pinned keys of members that were seen but have sent no identity. Earlier releases send none.
+    /// The identifying (pinned) keys of members that were seen but have sent no block signing identity. Earlier
+    /// releases send none.
     met: BTreeSet<Bytes>,
     /// Whether this process hears from the members. If so, it is worth waiting for an identity that is not known yet.
     is_listening: bool,

@@ -1,13 +1,14 @@
 //! Decides how long a batch waits for more envelopes.
 //!
-//! Every request costs each node one signature verification, whatever its size. While acknowledgements come as fast as
-//! they can, a batch is sent at once. When they come later, the nodes are overloaded and larger batches help: a batch
-//! waits half of the extra latency. Network distance does not count, because the fastest acknowledgements include it.
-//! No single node can delay a frontend, because an acknowledgement waits only for the fastest nodes.
+//! A batch of envelopes is sent as one request. Every request costs each node one signature verification, whatever its
+//! size. While acknowledgements come as fast as they can, a batch is sent at once. When they come later, the nodes are
+//! overloaded and larger batches help: a batch waits half of the extra latency. Network distance does not count,
+//! because the fastest acknowledgements include it. No single node can delay a frontend, because an acknowledgement
+//! waits only for the fastest nodes.
 //!
-//! With fast disks, nodes answer in time however small the batches are, and spend most of their processor time on seals
-//! and votes. So an envelope is also delayed briefly if it follows a batch sooner than a client could have had its last
-//! answer: that shows that several clients are sending.
+//! With fast disks, nodes answer in time however small the batches are, and spend most of their processor time on
+//! request signatures and votes. So an envelope is also delayed briefly if it follows a batch sooner than a client
+//! could have had its last answer: that shows that several clients are sending.
 //!
 //! A fixed pause would slow an idle frontend, and a limit on requests in flight a distant one. Without the brief delay,
 //! a node spends 41 to 46 µs on each envelope instead of 23 to 27.
@@ -31,7 +32,7 @@ pub(crate) struct BatchingDelay {
 pub(crate) struct Latencies {
     /// The moving average.
     usual: Duration,
-    /// The lowest latency of the previous period and of the current one.
+    /// The lowest latency in the previous `PERIOD`, and in the current one.
     fastest: [Option<Duration>; 2],
     period_began: Option<Instant>,
 }
@@ -41,7 +42,7 @@ impl BatchingDelay {
         self.sent_at = Some(now);
     }
 
-    /// Records the latency of an acknowledgement.
+    /// Records how long the nodes took to acknowledge a request.
     pub(crate) fn on_held(&mut self, took: Duration, now: Instant) {
         self.acknowledgements.add(took, now);
         self.round_trip = Some(self.round_trip.map_or(took, |shortest| shortest.min(took)));
@@ -87,7 +88,7 @@ impl Latencies {
     }
 }
 
-/// How long the fastest latency is remembered, at least.
+/// The shortest time for which the lowest recent latency is remembered. It is forgotten after at most two such periods.
 const PERIOD: Duration = Duration::from_secs(5);
 
 /// The newest latency has a weight of `1 / SMOOTHING` in the moving average.

@@ -1,9 +1,9 @@
-//! Chooses the node to ask for the body of a block whose header is certified.
+//! Chooses the node to ask for the body of a block whose header has enough signatures.
 //!
-//! The node whose turn it is gets three times the time that bodies have lately taken, so that a slow link does not
-//! carry each body several times. Then the other signers are asked in rotation, with a growing timeout. A node that
-//! failed to send a body is skipped for a while, so a silent node costs one pause, not one for each turn. The caller
-//! passes the time.
+//! Nodes take turns at sending block bodies unasked. The node whose turn it is gets three times the time that bodies
+//! have lately taken, so that a slow link does not carry each body several times. Then the other signers are asked in
+//! rotation, with a growing timeout. A node that failed to send a body is skipped for a while, so a silent node costs
+//! one pause, not one for each turn. The caller passes the time.
 
 #[cfg(test)]
 mod slow_link;
@@ -18,10 +18,10 @@ use crate::limits::{BODY_AFTER_MAX, BODY_AFTER_MIN, SILENT_SOURCE_SKIPPED};
 #[derive(Debug)]
 pub struct Silence {
     skipped_until: Vec<Option<Instant>>,
-    /// For each node, how long its unasked bodies were waited for, as a slowly decaying maximum. `None` for a node that
-    /// has not had a turn.
+    /// For each node, how long the block bodies that it sent unasked took, as a slowly decaying maximum. `None` for a
+    /// node that has not sent one yet.
     waits: Vec<Option<Duration>>,
-    /// How long to wait for the first node of a search.
+    /// How long to wait for a block's body from the node that should send it unasked, before another node is asked.
     timeout: Duration,
 }
 
@@ -32,7 +32,7 @@ impl Silence {
         Self { skipped_until: vec![None; nodes], waits: vec![None; nodes], timeout: BODY_AFTER_MIN }
     }
 
-    /// Skips a node for a while, because it sent no body or a wrong one.
+    /// Stops waiting for this node's block bodies for a while, because it sent none or a wrong one.
     pub fn skip(&mut self, replica: ReplicaId, now: Instant) {
         // The skip time scales with the timeout, so that a silent node costs the same share of the time on any link.
         let factor = self.timeout.div_duration_f64(BODY_AFTER_MIN);
@@ -43,8 +43,8 @@ impl Silence {
         self.skipped_until[replica.index()].is_some_and(|until| now < until)
     }
 
-    /// Records how long a node's body took. The timeout follows the lower median over all nodes, so that faulty nodes
-    /// cannot lengthen it by being slow.
+    /// Records how long a node's block body took to arrive. The timeout follows the lower median over all nodes, so
+    /// that faulty nodes cannot lengthen it by being slow.
     fn note_wait(&mut self, replica: ReplicaId, wait: Duration) {
         let usual = &mut self.waits[replica.index()];
         *usual = Some((usual.unwrap_or_default() * 7 / 8).max(wait));
@@ -57,26 +57,27 @@ impl Silence {
 /// The search for the body of one block.
 #[derive(Debug)]
 pub struct BodySearch {
-    /// The node that is or was last waited for.
+    /// The node from which the block's body is, or was last, expected.
     turn: ReplicaId,
     /// Whether the node in `turn` is still waited for.
     is_awaited: bool,
     deadline: Instant,
     timeout: Duration,
-    /// The node that sends the body unasked.
+    /// The node that should send this block's body unasked, because it is that node's turn.
     source: ReplicaId,
-    /// Whether the source's push may still be on the way. False if the source is skipped, or has pushed the block
-    /// without a body.
+    /// Whether the block may still be on its way from the node that should send the body unasked. False if that node is
+    /// being skipped, or has sent the block without a body.
     is_source_due: bool,
     began: Instant,
-    /// The latest time until which a full link may postpone further requests. The bound is needed because a node that
-    /// seems to be sending may be busy with other channels, and have dropped this one.
+    /// The latest time until which asking further nodes for the body may be postponed because the frontend's link is
+    /// saturated. The bound is needed because a node that seems to be sending may be busy with other channels, and have
+    /// dropped this one.
     held_until: Instant,
     asked: Voters,
 }
 
-/// Starts the search for a block's body by waiting for `source`, the node whose turn it is, unless that node is
-/// skipped.
+/// Starts the search for a block's body by waiting for `source`, the node whose turn it is to send the body unasked. A
+/// node that has lately failed to send one is not waited for.
 #[must_use]
 pub fn search(source: ReplicaId, silence: &Silence, now: Instant) -> BodySearch {
     let (is_awaited, timeout) = (!silence.is_skipped(source, now), silence.timeout);
@@ -124,13 +125,14 @@ impl BodySearch {
         late
     }
 
-    /// Ends the search, because the body has come from the node `from`. Returns the source if it was busy at its
-    /// deadline, and has sent no body after all.
+    /// Ends the search, because the body has come from the node `from`. Returns the node that should have sent the body
+    /// unasked, if it was excused at its deadline as busy and has sent no body after all.
     pub fn end(&self, from: ReplicaId, silence: &mut Silence, now: Instant) -> Option<ReplicaId> {
         // Only a body that came unasked measures the link. Any other wait includes a timeout, so measuring it would
         // make the timeout grow by itself.
         if from == self.source && !self.asked.contains(from) {
-            // A body that was here before the search began does not end a skip: it may lie between two dropped bodies.
+            // Stop skipping the node, unless its body was here before the search began. Such a body proves little: the
+            // frontend may have dropped the node's bodies before and after it.
             silence.skipped_until[from.index()].take_if(|_| now > self.began);
             silence.note_wait(from, now.saturating_duration_since(self.began));
         }
@@ -141,10 +143,10 @@ impl BodySearch {
         is_late.then_some(self.source)
     }
 
-    /// Adjusts the deadline to the traffic. `pushed` are the nodes whose push of the block has arrived. `busy` is
-    /// called at a deadline, and gives the nodes that have sent much since the last deadline. A node that may be
-    /// sending the body is not late yet. If a correct node is sending, the link is full, and a further copy would only
-    /// make the next bodies late too.
+    /// Adjusts the deadline for the block's body to the incoming traffic. `pushed` are the nodes whose signature of the
+    /// block has arrived. `busy` is called at a deadline, and gives the nodes that have sent much since the last
+    /// deadline. A node that may be sending the body is not late yet. If a correct node is sending, the link is full,
+    /// and a further copy would only make the next bodies late too.
     pub fn on_traffic(&mut self, view: &View, pushed: Voters, now: Instant, busy: impl FnOnce() -> Voters) {
         if self.is_source_due && pushed.contains(self.source) {
             self.is_source_due = false;
@@ -167,13 +169,13 @@ impl BodySearch {
         }
     }
 
-    /// The node that missed the deadline. Each miss is returned only once.
+    /// The node that missed the deadline for the block's body. Each miss is returned only once.
     fn overdue(&mut self, now: Instant) -> Option<ReplicaId> {
         let is_overdue = now >= self.deadline && std::mem::take(&mut self.is_awaited);
         is_overdue.then_some(self.turn)
     }
 
-    /// Stops waiting for a node that sent a wrong body, or has no session.
+    /// Stops waiting for a node that sent a wrong body, or is not connected.
     pub fn on_wrong(&mut self, replica: ReplicaId, now: Instant) {
         self.is_source_due &= replica != self.source;
         if replica == self.turn {
@@ -182,8 +184,8 @@ impl BodySearch {
         }
     }
 
-    /// The nodes to ask next, best first: those that hold the block, going around from the one that was waited for,
-    /// skipped ones last.
+    /// The nodes to ask next for the block's body, best first: those that have signed the block, in rotation after the
+    /// one last waited for. Nodes that lately failed to send a body come last.
     fn next_sources(&self, holders: Voters, silence: &Silence, now: Instant) -> Vec<ReplicaId> {
         let mut sources: Vec<_> = holders.iter().collect();
         let after = sources.iter().position(|replica| *replica > self.turn).unwrap_or(0);
@@ -196,13 +198,14 @@ impl BodySearch {
         self.turn = replica;
         self.is_awaited = true;
         self.deadline = now + self.timeout;
-        // A node that is asked again may still be sending, and would queue another copy.
+        // Let the timeout grow further when a node is asked a second time: it may still be sending, and would queue
+        // another copy.
         let longest = if self.asked.contains(replica) { TIMEOUT_MAX } else { BODY_AFTER_MAX.max(self.timeout) };
         self.asked.insert(replica);
         self.timeout = (self.timeout * 2).min(longest);
     }
 
-    /// No node could be asked: all their links are down or full.
+    /// Schedules another try, because no node could be asked for the body: all their links are down or full.
     fn on_nobody(&mut self, now: Instant) {
         self.deadline = now + BODY_AFTER_MIN;
     }
@@ -211,7 +214,8 @@ impl BodySearch {
 /// The longest timeout for a block body. Every link must carry the largest block within a minute (docs/wide-area.md).
 const TIMEOUT_MAX: Duration = Duration::from_secs(60);
 
-/// The longest wait for a source that sends nothing. Only a source that keeps sending gets a longer timeout.
+/// The longest wait for a block body from a node that sends nothing at all. Only a node that keeps sending data gets a
+/// longer timeout.
 const SILENT_AFTER: Duration = Duration::from_secs(2);
 
 const HELD_TIMEOUTS_MAX: u32 = 16;

@@ -11,9 +11,9 @@
 //! | comes at light load, in a group that is near | it is forwarded to the leader, and waits |
 //! | any other | it is submitted, as by a standalone frontend |
 //!
-//! Every route is a guess, and a wrong guess costs only time. An envelope that waits gets SUCCESS when our own node has
-//! ordered it. If that takes too long the envelope is submitted, and from then on the protocol ensures that it is
-//! ordered. Only a node that lags behind the group gives the envelope up instead.
+//! Every route is a guess, and a wrong guess costs only time. An envelope that waits gets SUCCESS when the node that
+//! this frontend runs in has ordered it. If that takes too long the envelope is submitted, and from then on the
+//! protocol ensures that it is ordered. Only a node that lags behind the group gives the envelope up instead.
 
 mod backoff;
 mod forwarding;
@@ -62,17 +62,17 @@ pub trait Envelope {
     fn bytes(&self) -> usize;
 }
 
-/// The dispatcher's outputs. Every envelope that enters the dispatcher leaves it exactly once: submitted, acknowledged
-/// or given up.
+/// Carries out the dispatcher's decisions. Every envelope that enters the dispatcher leaves it exactly once: submitted,
+/// acknowledged or given up.
 pub trait Outlet<E> {
     /// Puts an envelope into a request of this frontend.
     fn submit(&mut self, envelope: E);
 
-    /// Submits a gathered batch, which should wait no longer. Each envelope comes with its digest and the members that
-    /// hold it.
+    /// Submits a batch that the leader's frontend has collected, and that should wait no longer. Each envelope comes
+    /// with its digest and the members that already hold it.
     fn submit_batch(&mut self, batch: Vec<(E, EnvelopeDigest, Voters)>);
 
-    /// Answers SUCCESS, because our own node has ordered this envelope.
+    /// Answers SUCCESS, because the node that this frontend runs in has ordered this envelope.
     fn acknowledge(&mut self, envelope: E);
 
     /// Tells the envelope's client that no acknowledgement came in time. The envelope may still be ordered.
@@ -83,23 +83,26 @@ pub trait Outlet<E> {
     /// Sends a copy of the envelope to the leader's frontend. The message may be lost.
     fn forward(&mut self, leader: ReplicaId, envelope: &E);
 
-    /// Tells a member's frontend that it forwarded an envelope needlessly. The message may be lost.
+    /// Tells a member's frontend that it forwarded an envelope needlessly, because this frontend already had a copy.
+    /// The message may be lost.
     fn report_copy(&mut self, member: ReplicaId, digest: EnvelopeDigest);
 
-    /// Tells the leader's frontend that these envelopes wait here. The message may be lost.
+    /// Tells the leader's frontend that this frontend holds these envelopes, so that the leader need send only their
+    /// digests. The message may be lost.
     fn announce(&mut self, leader: ReplicaId, digests: Vec<EnvelopeDigest>);
 }
 
 /// The group's leader, as the dispatcher sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Leader {
-    /// The node that this frontend runs in.
+    /// The leader is the node that this frontend runs in.
     Own,
-    /// Another node, with which this frontend has a session.
+    /// The leader is another node, with which this frontend has a session.
     Other {
         /// The leader's id in the view.
         replica: ReplicaId,
-        /// Whether the leader accepts forwarded envelopes and announcements.
+        /// Whether the leader accepts envelopes that other frontends forward, and their announcements of envelopes that
+        /// they hold.
         cooperates: bool,
     },
     /// The leader is being replaced, or out of reach.
@@ -124,7 +127,8 @@ pub struct OpenBlock {
     pub timeout: Duration,
 }
 
-/// Chooses the route of each envelope at one frontend. Has no clock or task; the caller passes the time.
+/// Decides for each envelope at a node's own frontend whether to submit it, forward it to the leader, or wait for
+/// another frontend to submit it. Has no clock or task; the caller passes the time.
 #[derive(Debug)]
 pub struct Dispatcher<E> {
     me: ReplicaId,
@@ -136,12 +140,14 @@ pub struct Dispatcher<E> {
     last_leader: Option<(ReplicaId, Instant)>,
     recent: Recent<Seen>,
     bases: BTreeMap<ChannelId, u64>,
-    /// For each envelope, the members that have announced it. Separate from `recent`, so that announcements cannot
-    /// displace other entries.
+    /// For each envelope, the members that have announced that they hold it. Separate from the cache `recent`, so that
+    /// announcements cannot displace other entries.
     holders: Recent<Voters>,
-    /// The members whose announcements are worth waiting for.
+    /// The members that lately announced in time which envelopes they hold. The leader's frontend waits for their
+    /// announcements before it sends a large envelope.
     announcers: Voters,
-    /// For each member, the backoff after its announcement was awaited in vain.
+    /// For each member: the pause during which the leader's frontend does not wait for its announcements of held
+    /// envelopes, after one failed to come.
     announcer_backoffs: Vec<Backoff>,
     sources: Sources,
     traffic: Traffic,
@@ -150,11 +156,12 @@ pub struct Dispatcher<E> {
     lag: Lag,
     gathering: Gathering<E>,
     forwarding: Forwarding,
-    /// The digests of the waiting envelopes that were not announced to the leader yet, and their total size.
+    /// The digests of the waiting envelopes that this frontend has not yet told the leader it holds, and their total
+    /// size.
     unannounced: (Vec<EnvelopeDigest>, usize),
 }
 
-/// How far a recent envelope has come.
+/// What this frontend knows of a recent envelope's way to being ordered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Seen {
     /// A client sent the envelope to this frontend, which has not forwarded it.
@@ -195,7 +202,7 @@ impl<E: Envelope> Dispatcher<E> {
     }
 
     /// Updates the leader. A new leader's frontend submits all envelopes that wait there, so the other frontends submit
-    /// only what they have forwarded.
+    /// only the envelopes that they had forwarded to the old leader.
     pub fn follow(&mut self, leader: Leader, now: Instant, outlet: &mut impl Outlet<E>) {
         self.followed_at = Some(now);
         if std::mem::replace(&mut self.leader, leader) == leader {
@@ -210,26 +217,28 @@ impl<E: Envelope> Dispatcher<E> {
             Leader::Other { replica, .. } => replica,
             Leader::Unknown => return,
         };
-        // A leader must not gain time by closing and opening its session.
+        // Restart the leader's timeout only if the leader is another node. A leader must not gain time by closing and
+        // opening its session.
         if self.last_leader.is_none_or(|(last, _)| last != replica) {
             (self.last_leader, self.probe) = (Some((replica, now)), Probe::default());
         }
     }
 
-    /// Records the last instance that our node has delivered, and the highest that enough other nodes have delivered to
-    /// satisfy a gateway.
+    /// Records the last instance that this frontend's node has delivered, and the highest that enough other nodes have
+    /// delivered to give a Fabric gateway its quorum of answers.
     pub fn on_progress(&mut self, (ours, theirs): (InstanceId, InstanceId), now: Instant) {
         self.lag.on_progress(ours, theirs, now);
     }
 
-    /// Submits every gathered or waiting envelope, so that no later submission overtakes one of them.
+    /// Submits every envelope that is held back for a batch or waits for another frontend, so that no later submission
+    /// overtakes one of them.
     pub fn flush(&mut self, now: Instant, outlet: &mut impl Outlet<E>) {
         self.submit_gathered(now, outlet);
         self.forwarding.deferred.clear();
         self.flush_where(|_| true, now, outlet);
     }
 
-    /// Submits the envelopes of this channel that wait.
+    /// Submits this channel's envelopes that wait for another frontend to order them.
     pub fn flush_channel(&mut self, channel: &ChannelId, now: Instant, outlet: &mut impl Outlet<E>) {
         self.flush_where(|waiting| waiting.envelope.channel() == channel, now, outlet);
     }
@@ -286,7 +295,8 @@ impl<E: Envelope> Dispatcher<E> {
         }
     }
 
-    /// Takes an envelope that a member has forwarded, and that our node has validated. A needless copy is dropped.
+    /// Takes an envelope that a member has forwarded, and that this frontend's node has validated. A needless copy is
+    /// dropped.
     pub fn on_forwarded(
         &mut self,
         envelope: E,
@@ -316,7 +326,8 @@ impl<E: Envelope> Dispatcher<E> {
         }
     }
 
-    /// Handles a member's announcement that these envelopes wait there. That member then needs only their digests.
+    /// Handles a member's announcement that it holds these envelopes. The leader's request to that member then needs
+    /// only their digests.
     pub fn on_announced(
         &mut self,
         (digests, member): (&[EnvelopeDigest], ReplicaId),
@@ -345,8 +356,8 @@ impl<E: Envelope> Dispatcher<E> {
         self.submit_gathered_if_due(None, now, outlet);
     }
 
-    /// Handles a valid request that has reached our node and carries `amount` for `channel`. `digests` are the digests
-    /// of its envelopes, or empty if the request is this frontend's own.
+    /// Handles a valid request that has reached this frontend's node and carries `amount` for `channel`. `digests` are
+    /// the digests of its envelopes, or empty if the request is this frontend's own.
     pub fn on_request(
         &mut self,
         (request, channel, amount): (Digest, &ChannelId, Amount),
@@ -365,7 +376,8 @@ impl<E: Envelope> Dispatcher<E> {
             if let Some(Seen::FromClient(source)) = seen {
                 self.sources.on_copy(source, now);
             }
-            // The leader keeps its own mark on an envelope that it has taken, or the next copy would be gathered again.
+            // The leader's frontend keeps its own record of an envelope that it has already taken. Otherwise it would
+            // put the next copy into a batch again.
             if seen.is_none() || (seen != Some(Seen::Ordered) && self.leader != Leader::Own) {
                 self.recent.insert(*digest, Seen::Requested);
             }
@@ -376,9 +388,9 @@ impl<E: Envelope> Dispatcher<E> {
         }
     }
 
-    /// Handles a decision of `requests` that our node has executed. `ordered` are their envelopes that are in a block
-    /// or an open block, through this decision or an earlier one. `changed` are the channels that the decision touched;
-    /// a closed channel has no open block.
+    /// Handles a decision of `requests` that this frontend's node has executed. `ordered` are their envelopes that are
+    /// in a block or an open block, through this decision or an earlier one. `changed` are the channels that the
+    /// decision touched; a closed channel has no open block.
     pub fn on_decision(
         &mut self,
         (requests, ordered): (impl IntoIterator<Item = Digest>, &[EnvelopeDigest]),
@@ -391,7 +403,8 @@ impl<E: Envelope> Dispatcher<E> {
             self.traffic.on_delivered(request, now);
             missed = missed.or(self.probe.on_delivered(request));
         }
-        // A node that catches up has not seen the requests that it executes.
+        // Report the ordered envelopes to the probe too, because a node that catches up never saw their requests
+        // arrive.
         self.probe.on_copies(ordered);
         changed.into_iter().for_each(|(channel, open)| self.traffic.set_open_block(&channel, open));
         ordered.iter().for_each(|digest| self.on_ordered(digest, outlet));
@@ -424,16 +437,17 @@ impl<E: Envelope> Dispatcher<E> {
         ordered.iter().for_each(|digest| self.on_ordered(digest, outlet));
     }
 
-    /// Records the base that the group's state has for a channel name. The base rises when a chain is closed. The cache
-    /// of recent envelopes is then cleared, because what the closed chain ordered is new to the next chain.
+    /// Records the offset (`base`) that the group adds to this channel's config sequences. The offset rises when a
+    /// chain is closed so that its name can be reused. The cache of recent envelopes is then cleared, because what the
+    /// closed chain ordered is new to the next chain.
     pub fn on_base(&mut self, channel: &ChannelId, base: u64) {
         if self.bases.insert(channel.clone(), base).unwrap_or(0) != base {
             self.recent = Recent::new(RECENT_ENVELOPES);
         }
     }
 
-    /// The waiting envelope that an abridged request of `member` refers to by digest. Only the leader may refer to an
-    /// envelope, and only once.
+    /// The waiting envelope that a request of `member` names by digest instead of carrying it. Only the leader may
+    /// refer to an envelope, and only once.
     pub fn refer_to(&mut self, (digest, member): (&EnvelopeDigest, ReplicaId)) -> Option<&E> {
         if self.is_led_by(member) { self.waiting.refer_to(digest) } else { None }
     }
@@ -442,12 +456,14 @@ impl<E: Envelope> Dispatcher<E> {
     #[must_use]
     pub fn deadline(&self) -> Option<Instant> {
         let overdue = self.waiting.oldest().map(|(_, oldest)| self.submit_deadline(oldest));
-        // Nothing else may happen until a new leader finds out that it leads.
+        // While the leader is unknown, poll for it. This node may become the leader, and no other event may wake the
+        // dispatcher.
         let poll = self.followed_at.filter(|_| overdue.is_some() && self.leader == Leader::Unknown);
         [overdue, poll.map(|at| at + LEADER_POLL), self.gathering.deadline()].into_iter().flatten().min()
     }
 
-    /// Submits or gives up what has waited long enough. Returns how many envelopes were submitted as overdue.
+    /// Submits or gives up the envelopes that have waited long enough. Returns how many envelopes were submitted as
+    /// overdue.
     pub fn on_wake(&mut self, now: Instant, outlet: &mut impl Outlet<E>) -> u64 {
         self.followed_at = Some(now);
         self.submit_gathered_if_due(None, now, outlet);
@@ -464,7 +480,8 @@ impl<E: Envelope> Dispatcher<E> {
                     .for_each(|it| outlet.give_up(it));
                 continue;
             }
-            // If another request holds the envelope, the guess was right and the group is slow.
+            // If another frontend's request holds the envelope, it was right to wait for that frontend, and the group
+            // is only slow.
             let is_unseen = reason == Reason::Expected && self.recent.get(&digest) != Some(Seen::Requested);
             let is_overtaken = self.probe.has_overtaken(self.overdue_at(oldest));
             self.stop_waiting(Some(digest), now, outlet);
@@ -487,27 +504,27 @@ impl<E: Envelope> Dispatcher<E> {
         }
     }
 
-    /// Stops relying on the leader for this source, because the leader's frontend has not submitted one of its
-    /// envelopes.
+    /// Stops relying on the leader to submit the envelopes of this client connection and channel, because the leader's
+    /// frontend has not submitted one of them.
     fn on_missed(&mut self, source: Source, now: Instant, outlet: &mut impl Outlet<E>) {
         self.sources.on_missed(source, now);
         self.flush_source(source, now, outlet);
     }
 
-    /// When a waiting envelope will be submitted. An overdue envelope waits for the [`Probe`] that is under way, but
-    /// not so long that its client gives up.
+    /// When a waiting envelope will be submitted. An overdue envelope waits for the result of an earlier overdue one
+    /// that was submitted as a test ([`Probe`]), but not so long that its client gives up.
     fn submit_deadline(&self, waiting: &Waiting<E>) -> Instant {
         let overdue = self.overdue_at(waiting);
-        // Forwarded envelopes do not wait for the probe: they are few, and no other frontend has them from their
-        // client.
+        // Forwarded envelopes do not wait for the test request ([`Probe`]): they are few, and no other frontend has
+        // them from their client.
         let is_free = waiting.reason == Reason::Forwarded || self.probe.has_overtaken(overdue);
         let expiry = self.probe.expiry().filter(|_| !is_free);
         expiry.map_or(overdue, |expiry| expiry.max(overdue)).min(latest(waiting))
     }
 
-    /// Whether an overdue envelope may be given up, because its client has a quorum of answers without ours. A copy
-    /// would only add to what our lagging node has to catch up with. If no probe is under way, the envelope becomes the
-    /// probe instead.
+    /// Whether an overdue envelope may be given up, because this node lags and the client has a quorum of answers from
+    /// other orderers. Submitting a copy would only add to what this node has to catch up with. If no test request
+    /// ([`Probe`]) is under way, the envelope is submitted as one instead.
     fn may_give_up(&self, waiting: &Waiting<E>, now: Instant) -> bool {
         self.lag.is_lagging()
             && now >= latest(waiting)
@@ -523,7 +540,8 @@ impl<E: Envelope> Dispatcher<E> {
         let turn = match self.leader {
             Leader::Other { replica, .. } => (self.me.index() + self.members - replica.index() - 1) % self.members,
             Leader::Own => 0,
-            // The probe goes at once, because only a pending request gets a dead leader replaced.
+            // Without a leader, the envelope is overdue at once, because only a pending request gets a dead leader
+            // replaced.
             Leader::Unknown => return waiting.since,
         };
         let since = self.last_leader.map_or(waiting.since, |(_, began)| began.max(waiting.since));
@@ -536,7 +554,8 @@ impl<E: Envelope> Dispatcher<E> {
         self.waiting.insert(digest, Waiting::new(envelope, source, previous, reason, now));
     }
 
-    /// Submits the waiting envelope `last`, after the waiting envelopes that its source sent before it.
+    /// Submits the waiting envelope `last`, after the waiting envelopes that the same client connection sent before it
+    /// on the channel.
     fn stop_waiting(&mut self, last: Option<EnvelopeDigest>, now: Instant, outlet: &mut impl Outlet<E>) {
         for (digest, waiting) in self.waiting.remove_up_to(last) {
             if waiting.reason == Reason::Forwarded && now >= waiting.since + 2 * GATHER_MAX {
@@ -558,8 +577,8 @@ impl<E: Envelope> Dispatcher<E> {
         self.stop_waiting(last, now, outlet);
     }
 
-    /// Submits an envelope. The source's earlier envelopes go first, so that the envelopes of one stream keep their
-    /// order.
+    /// Submits an envelope. The waiting envelopes of the same client connection and channel go first, so that the
+    /// envelopes of one stream keep their order.
     fn submit(
         &mut self,
         envelope: E,
@@ -583,8 +602,8 @@ impl<E: Envelope> Dispatcher<E> {
         }
     }
 
-    /// Queues a digest to be announced to the leader, and announces the queue once it is large enough. An announcement
-    /// costs more than a few small envelopes do.
+    /// Queues the digest of a waiting envelope, to tell the leader that this frontend holds it. Sends the queue once it
+    /// is large enough, because the message costs more than a few small envelopes do.
     fn announce(&mut self, leader: ReplicaId, digest: EnvelopeDigest, bytes: usize, outlet: &mut impl Outlet<E>) {
         self.unannounced.0.push(digest);
         self.unannounced.1 += bytes;
@@ -672,6 +691,6 @@ fn timeout_for_size(envelope: &impl Envelope) -> Duration {
 /// How often a frontend with waiting envelopes asks who leads, while that is unknown.
 const LEADER_POLL: Duration = Duration::from_millis(5);
 
-/// The most steps by which the followers' timeouts are staggered. The follower with the last turn waits twice as long
-/// as the follower with the first.
+/// The most steps by which the followers' timeouts for a waiting envelope are staggered, so that they do not all submit
+/// it. The follower with the last turn waits twice as long as the follower with the first.
 const TURNS: u32 = 4;

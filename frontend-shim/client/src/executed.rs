@@ -1,4 +1,4 @@
-//! What a member's own frontend is told after each decision or restore. Nothing here changes the replicated state.
+//! Reports each decision, and each restored snapshot, to a node's own frontend. The replicated state is only read.
 
 use std::collections::BTreeSet;
 use std::time::Instant;
@@ -42,8 +42,8 @@ impl Executed<'_> {
         for output in self.outputs {
             match output {
                 Output::Block(block) => _ = changed.insert(&block.channel),
-                // The leader takes no forwards that name the old configuration, and nothing more is ordered here
-                // after a move.
+                // Submit this channel's waiting envelopes now. The leader takes no forwarded envelopes that name the
+                // old configuration, and this group orders nothing more for a channel that has moved.
                 Output::Configured { channel, .. } | Output::LeftOver { channel, .. } => _ = outdated.insert(channel),
                 _ => {}
             }
@@ -52,12 +52,13 @@ impl Executed<'_> {
             (channel.clone(), self.ordering.chain(channel).filter(|chain| !chain.is_moved()).map(open_block))
         });
         let requests = self.requests.iter().map(Sealed::digest);
-        // Look up earlier envelopes first. Otherwise a probe in this decision would seem to have overtaken envelopes
-        // that were ordered long ago.
+        // Look up earlier envelopes first. Otherwise, if this decision holds the frontend's test request (probe),
+        // envelopes that were ordered long ago would seem to be left out.
         dispatcher.look_up(|channel, digest| has_ordered(self.ordering, channel, digest), outlet);
         dispatcher.on_decision((requests, &self.noted.digests), changed, now, outlet);
         outdated.into_iter().for_each(|channel| dispatcher.flush_channel(channel, now, outlet));
-        // Update the bases last, because this decision may have ordered envelopes in a chain that it also closes.
+        // Report closed chains last, because that clears the dispatcher's cache, and this decision may have ordered
+        // envelopes in a chain that it also closes.
         self.ordering.closings().bases().for_each(|(channel, base)| dispatcher.on_base(channel, base));
     }
 }

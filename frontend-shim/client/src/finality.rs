@@ -1,30 +1,31 @@
 //! Decides which block signatures count together.
 //!
-//! A decided block is final. A tentative block was written by a quorum in one regency, and is rolled back if that
-//! regency ends too early. It is final once a quorum of nodes has signed it in *the same* regency, because a quorum
-//! then holds the certificate that binds its instance (docs/internals/weights.md#tentative-blocks). A signature marked
-//! as decided counts with those of any regency: a correct node marks only final blocks so, and a malicious node could
-//! as well claim that regency.
+//! A decided block is final. A tentative block has a WRITE quorum in one regency (one leader's term), and is rolled
+//! back if that regency ends too early. It is final once a quorum of nodes has signed it in *the same* regency, because
+//! a quorum then holds the certificate that obliges later leaders to propose its batch
+//! (docs/internals/weights.md#tentative-blocks). A signature marked as decided counts with those of any regency: a
+//! correct node marks only final blocks so, and a malicious node could as well claim that regency.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use mod_smart::{Regency, ReplicaId, Voters};
 
-/// The state of a block at the node that signs it.
+/// Whether a block is decided or only tentative at the node that signs it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Finality {
-    /// A quorum wrote the block's batch in this regency, but the batch is not decided yet.
+    /// The block's batch has a WRITE quorum in this regency (leader's term), but is not decided yet.
     Tentative(Regency),
     /// The block's batch is decided.
     Decided,
 }
 
-/// The signers of one header, each with the finality that it reported.
+/// The nodes that have signed one block header, each with whether it reported the block as decided or as tentative.
 #[derive(Clone, Debug, Default)]
 pub struct Support(BTreeMap<ReplicaId, Finality>);
 
 impl Support {
-    /// Records a node's finality. Only a decision or a later regency replaces an earlier report.
+    /// Records whether a node signed the header as decided or as tentative. Only a decision or a later regency replaces
+    /// an earlier report.
     pub fn add(&mut self, replica: ReplicaId, finality: Finality) {
         let known = self.0.entry(replica).or_insert(finality);
         *known = finality.max(*known);
@@ -42,8 +43,8 @@ impl Support {
         self.of(|finality| finality == Finality::Decided)
     }
 
-    /// The sets of nodes whose signatures count together: those of each regency, plus those that report a decision. No
-    /// set is empty.
+    /// The sets of nodes whose signatures count together: for each regency (leader's term), those that signed
+    /// tentatively in it plus those that report a decision. No set is empty.
     pub fn together(&self) -> impl Iterator<Item = Voters> {
         let finalities: BTreeSet<Finality> = self.0.values().copied().collect();
         finalities.into_iter().map(|one| self.of(|other| other == one || other == Finality::Decided))

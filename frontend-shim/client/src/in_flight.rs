@@ -1,7 +1,7 @@
 //! Tracks a frontend's requests until the nodes hold them.
 //!
 //! A request goes to every node at once. It is *held* when [enough](View::holders_needed) nodes report it durable
-//! (docs/internals/protocol.md#normal-phase). It leaves the table when every node has acknowledged it, or some time
+//! (docs/internals/protocol.md#normal-phase). It stops being tracked when every node has acknowledged it, or some time
 //! after it is held. A request that a node could not take, being disconnected, behind or overloaded, is *owed* to that
 //! node and sent later. Nothing is dropped silently. A single node's answer affects only what is sent to that node;
 //! ending a session takes `f + 1` nodes, and so does raising the next session's number.
@@ -45,31 +45,34 @@ pub struct InFlight<W, K, L> {
     session: SessionId,
     session_window: u64,
     next: Sequence,
-    /// How many of the numbers before `next` belong to requests that are being sealed.
+    /// How many of the sequence numbers before `next` belong to requests that are still being signed, and are not sent
+    /// yet.
     sealing: u64,
     requests: BTreeMap<Sequence, Outstanding<W>>,
     /// The requests that too few nodes have acknowledged so far.
     unheld: BTreeSet<Sequence>,
-    /// The requests that enough nodes have acknowledged, oldest first. Some may have left the table since.
+    /// The requests that enough nodes have acknowledged, oldest first. They are kept for a while, to resend to the
+    /// other nodes. Some may have been removed from `requests` since.
     settled: VecDeque<(Sequence, Instant)>,
     settled_bytes: usize,
-    /// The nodes that report the session as ended.
+    /// The nodes that report this frontend's session as ended. At `f + 1` a new session begins.
     stale: Voters,
-    /// The lowest session that each node has last reported as open.
+    /// For each node: the lowest session number that it last reported this frontend may use.
     lowest_open: Vec<SessionId>,
     resend_due: Option<Instant>,
     /// When the current session began. `None` in the first session.
     renumbered_at: Option<Instant>,
-    /// The latest requests that were dropped as [ignored](Dropped::is_ignored), oldest first.
+    /// The digests of the latest requests that were given up after a correct, connected node left them unanswered,
+    /// oldest first.
     ignored: VecDeque<Digest>,
-    /// The nodes that, since the last ignored request was dropped, have answered such a request after all or have
-    /// connected anew.
+    /// The nodes that have shown that they were only slow or away: since the last unanswered request was given up, they
+    /// have answered such a request after all, or have connected anew.
     returned: Voters,
     delay: BatchingDelay,
     counters: Arc<RequestCounters>,
 }
 
-/// The frontend from which requests originate.
+/// The identity, key and first session with which a frontend sends requests to a group.
 #[derive(Debug)]
 pub struct RequestSender<K> {
     /// The group that orders the requests.
@@ -99,7 +102,7 @@ pub struct RequestCounters {
 struct Outstanding<W> {
     digest: Digest,
     frame: Bytes,
-    /// Where the sealed request begins in the frame.
+    /// The offset in `frame` at which the signed request begins.
     request_at: usize,
     held: Voters,
     /// The nodes that answered that they had no room for the request. They are busy rather than refusing it.
@@ -122,7 +125,7 @@ struct NodeState {
 }
 
 impl<W, K: Signer, L: Link> InFlight<W, K, L> {
-    /// An empty table. `nodes` are the links to the replicas, in the order of the view.
+    /// Starts with no request in flight. `nodes` are the links to the replicas, in the order of the view.
     #[must_use]
     pub fn new(origin: RequestSender<K>, nodes: Vec<L>, counters: Arc<RequestCounters>) -> Self {
         let states = nodes.iter().map(|_| NodeState::new()).collect();
@@ -153,14 +156,15 @@ impl<W, K: Signer, L: Link> InFlight<W, K, L> {
         }
     }
 
-    /// May another request go out now?
+    /// Whether another request may be sent now, within the limit on unacknowledged requests and the session's window.
     #[must_use]
     pub fn has_room(&self) -> bool {
         self.has_room_among(REQUESTS_UNHELD_MAX)
     }
 
-    /// Whether another full request may go out now. Enough full requests may be in flight that a long round trip does
-    /// not bound the rate, as long as the links to a quorum keep up. `aside` requests do not count against the limit.
+    /// Whether another request with a full batch may be sent now. Enough full requests may be in flight that a long
+    /// round trip does not bound the rate, as long as the links to a quorum keep up. `aside` is the number of requests
+    /// of isolated channels, which do not count against the limit.
     fn has_room_for_full(&self, aside: usize) -> bool {
         let by_distance = self.delay.round_trip().as_micros() / ROUND_TRIP_PER_REQUEST.as_micros();
         let nodes = self.view.replicas().zip(&self.states);
@@ -186,8 +190,8 @@ impl<W, K: Signer, L: Link> InFlight<W, K, L> {
         self.delay.waits_until(first, now)
     }
 
-    /// Until when a batch that the dispatcher has already gathered should wait. Such a batch waits only for overloaded
-    /// nodes.
+    /// Until when a batch that the leader's frontend has already held back to fill a block should wait. Such a batch
+    /// waits only for overloaded nodes.
     pub fn gathered_waits_until(&self, now: Instant) -> Option<Instant> {
         self.delay.waits_at_least(Duration::ZERO, now)
     }
@@ -197,13 +201,14 @@ impl<W, K: Signer, L: Link> InFlight<W, K, L> {
         self.unheld.iter().map(|sequence| self.requests[sequence].sealed())
     }
 
-    /// Numbers a body, seals it and sends it to every node.
+    /// Makes a request of `body` with the next sequence number, signs it and sends it to every node.
     pub fn submit(&mut self, body: Bytes, waiters: Vec<W>, now: Instant) {
         self.submit_abridged(body, waiters, now, |_, _| None);
     }
 
-    /// Numbers a body, seals it and sends it to every node. `abridge` may give a shorter frame for a node. A request
-    /// that is sent again is never abridged.
+    /// Makes a request of `body` with the next sequence number, signs it and sends it to every node. `abridge` may give
+    /// a shorter frame for a node that already holds some of the envelopes. A request that is sent again is never
+    /// shortened.
     pub fn submit_abridged(
         &mut self,
         body: Bytes,
@@ -215,7 +220,7 @@ impl<W, K: Signer, L: Link> InFlight<W, K, L> {
         self.send_sealed((L::frame(sealed.bytes()), &sealed), waiters, now, |replica| abridge(replica, &sealed));
     }
 
-    /// Assigns the id of a request that the caller seals. The caller must [send](Self::send_sealed) such requests in
+    /// Assigns the id of a request that the caller signs. The caller must [send](Self::send_sealed) such requests in
     /// the order of their numbers, and before another session begins.
     pub fn number(&mut self, now: Instant) -> RequestId {
         self.delay.on_sent(now);
@@ -228,7 +233,8 @@ impl<W, K: Signer, L: Link> InFlight<W, K, L> {
         RequestId { client: self.client, session: self.session, sequence }
     }
 
-    /// Sends a numbered request, given with its [frame](Link::frame). `abridge` may give a shorter frame for a node.
+    /// Sends a signed request whose id came from [`Self::number`], given with its [frame](Link::frame). `abridge` may
+    /// give a shorter frame for a node that already holds some of the envelopes.
     pub fn send_sealed(
         &mut self,
         (frame, sealed): (Bytes, &Sealed<Request>),
@@ -358,10 +364,10 @@ impl<W, K: Signer, L: Link> InFlight<W, K, L> {
 
     /// When to call [`Self::give_up`] next. `deadline` tells when the client of a waiter times out.
     ///
-    /// Giving up begins a new session, which sends all other requests again, and a slow link cannot afford that. So the
-    /// table waits until no client waits for any request. If the nodes hold a later request than the oldest, the link
-    /// is not the cause, and only the oldest request's clients are waited for. If the later requests have used up the
-    /// session's window, the oldest needs a new number even though its clients still wait.
+    /// Giving up begins a new session, which sends all other requests again, and a slow link cannot afford that. So
+    /// nothing is given up until no client waits for any request. If the nodes hold a later request than the oldest,
+    /// the link is not the cause, and only the oldest request's clients are waited for. If the later requests have used
+    /// up the session's window of sequence numbers, the oldest needs a new number even though its clients still wait.
     pub fn gives_up_at(&self, deadline: impl Fn(&W) -> Instant, now: Instant) -> Option<Instant> {
         let oldest = self.unheld.first().filter(|_| !self.is_in_last_session())?;
         let is_overtaken = self.next.0 - self.sealing - oldest.0 > self.unheld.len() as u64;
@@ -370,7 +376,8 @@ impl<W, K: Signer, L: Link> InFlight<W, K, L> {
             return Some(session_has_lasted(SESSIONS_APART));
         }
         let awaited = if is_overtaken { 1 } else { self.unheld.len() };
-        // From the newest, so that the search usually ends at its first step.
+        // Search from the newest request, whose clients time out last, so that the search usually ends at its first
+        // step.
         let mut requests = self.unheld.iter().take(awaited).rev().map(|sequence| &self.requests[sequence]);
         let end = requests.find_map(|request| request.awaited_until(&deadline, now));
         Some(end.unwrap_or_else(|| session_has_lasted(UNANSWERED_MIN)))
@@ -409,7 +416,7 @@ impl<W, K: Signer, L: Link> InFlight<W, K, L> {
         Some(dropped)
     }
 
-    /// Has a correct node shown that it was only slow or away when requests seemed to be ignored?
+    /// Whether a correct node has shown that it was only slow or away, and not refusing, when requests went unanswered.
     fn have_nodes_returned(&self) -> bool {
         self.view.is_any_correct(self.returned)
     }
@@ -440,8 +447,8 @@ impl<W, K: Signer, L: Link> InFlight<W, K, L> {
         retries.chain(self.resend_due).chain(settled).min()
     }
 
-    /// The lowest open session: the highest number such that `f + 1` nodes have named it or a higher one. One of them
-    /// is correct, so malicious nodes cannot raise it above the true value.
+    /// The lowest session number that this frontend may use: the highest number such that `f + 1` nodes have named it
+    /// or a higher one. One of them is correct, so malicious nodes cannot raise it above the true value.
     fn lowest_open(&self) -> SessionId {
         let named = |least: SessionId| {
             let nodes = self.view.replicas().zip(&self.lowest_open);
@@ -548,7 +555,7 @@ impl<W, K: Signer, L: Link> InFlight<W, K, L> {
     }
 }
 
-/// What an answer leads to.
+/// What the caller must do after a node's answer to a request.
 #[derive(Debug)]
 pub enum Answered<W> {
     /// The caller has nothing to do.
@@ -559,7 +566,7 @@ pub enum Answered<W> {
     SessionEnded,
 }
 
-/// A request that the table has given up.
+/// A request that the frontend has given up, because too few nodes acknowledged it before its clients timed out.
 #[derive(Debug)]
 pub struct Dropped<W> {
     /// The request's waiters, all of which have timed out.
@@ -593,12 +600,12 @@ impl NodeState {
     }
 }
 
-/// The least time that nodes get to answer a request, even if its clients had less left. Only a used-up window ends a
-/// session sooner.
+/// The least time that nodes get to answer a request, even if its clients had less left. A request is renumbered sooner
+/// only if it blocks the session's window of sequence numbers.
 const UNANSWERED_MIN: Duration = Duration::from_secs(5);
 
-/// How many ignored requests are remembered. Keeping the latest is enough, because nodes that catch up answer those
-/// too.
+/// How many requests that were given up without an answer are remembered, to notice a late answer. Keeping the latest
+/// is enough, because nodes that catch up answer those too.
 const IGNORED_KEPT: usize = 256;
 
 #[cfg(test)]

@@ -2,8 +2,9 @@
 //!
 //! See docs/internals/pruning.md#fast-forward.
 //!
-//! The caller asks the sources for their first blocks, and passes the answers and the time. It then fetches the starts
-//! that the [`Attempt`] names, until one is confirmed. Up to `f` sources may lie.
+//! The caller asks the orderers (*sources*) for the numbers of their first blocks, and passes the answers and the time.
+//! It then fetches the first blocks that the [`Attempt`] names, until other sources confirm one. Up to `f` sources may
+//! lie.
 
 #[cfg(test)]
 mod tests;
@@ -15,24 +16,26 @@ use std::time::{Duration, Instant};
 
 pub use self::witnesses::ConsenterAddresses;
 
-/// The search for a later first block, for a ledger whose next block the sources may have pruned.
+/// The search for a later first block, for a ledger whose next block the orderers may have pruned.
 #[derive(Debug)]
 pub struct LateStart {
     next: u64,
-    /// Since when a correct source has been among those that claim to have pruned the next block. An outage before that
-    /// does not use up the wait for a source that has the block.
+    /// Since when a correct orderer has been among those that claim to have pruned the next block. An outage before
+    /// that does not use up the wait for an orderer that has the block.
     pruned_since: Option<Instant>,
     pause: Duration,
 }
 
-/// The address of a source, and the first block that the source claims to have; `None` if it has not answered.
+/// The address of an orderer, and the number of the first block that it claims to have; `None` if it has not answered.
 pub type Claim<'a> = (&'a str, Option<u64>);
 
-/// One attempt to fast-forward a ledger: the first blocks to try, after one round of claims by the sources.
+/// One attempt to continue a ledger at a later block, because its next one is pruned. Lists the blocks to try, after
+/// the orderers have each named their first.
 #[derive(Debug)]
 pub struct Attempt<'a> {
     witnesses: &'a ConsenterAddresses,
-    /// The first blocks to try, lowest first, each with its source.
+    /// The numbers of the blocks at which the ledger could continue, lowest first, each with the orderer that has the
+    /// block.
     starts: VecDeque<(u64, &'a str)>,
     obstacles: Vec<String>,
 }
@@ -44,14 +47,15 @@ impl LateStart {
         Self { next, pruned_since: None, pause: PAUSE_MIN }
     }
 
-    /// How long to wait before the sources are asked. The pause doubles with each call, up to a limit.
+    /// How long to wait before the orderers are asked for their first blocks. The pause doubles with each call, up to a
+    /// limit.
     pub fn pause(&mut self) -> Duration {
         let pause = self.pause;
         self.pause = (pause * 2).min(PAUSE_MAX);
         pause
     }
 
-    /// Evaluates a round of claims, one from each source.
+    /// Evaluates the first block numbers that the orderers claim to have, one claim from each.
     pub fn on_claims<'a>(
         &mut self,
         now: Instant,
@@ -81,7 +85,7 @@ impl LateStart {
         pruned.sort_unstable();
         let since = self.pruned_since.take();
         let Some(&(lowest, _)) = pruned.first() else { return Ok(VecDeque::new()) };
-        // Has a correct source dropped every block below this one?
+        // Whether a correct orderer is among those that claim to have pruned every block below `first`.
         let is_reached =
             |first: u64| witnesses.include_correct(pruned.iter().filter(|it| it.0 >= first).map(|it| it.1));
         if !is_reached(lowest) {
@@ -96,18 +100,18 @@ impl LateStart {
 }
 
 impl<'a> Attempt<'a> {
-    /// The first block to try next, and the source to fetch its kept blocks from. `None` ends the attempt.
+    /// The next block at which to try to continue the ledger, and the orderer to fetch from. `None` ends the attempt.
     pub fn next_start(&mut self) -> Option<(u64, &'a str)> {
         self.starts.pop_front()
     }
 
-    /// Records that `source` has not supplied kept blocks that verify.
+    /// Records that the orderer `source` has not supplied valid blocks with which the ledger could continue.
     pub fn on_failed(&mut self, source: &str, why: impl Display) {
         self.obstacles.push(format!("{source}: {why}"));
     }
 
-    /// Whether the ledger may begin with the kept blocks of `source`. `confirming` are the sources that have equal
-    /// blocks.
+    /// Whether the ledger may continue with the first blocks that the orderer `source` has kept after pruning.
+    /// `confirming` are the orderers that have equal blocks, and must include a correct one.
     pub fn may_begin<'b>(&mut self, source: &str, confirming: impl IntoIterator<Item = &'b str>) -> bool {
         let is_confirmed = self.witnesses.include_correct(confirming);
         if !is_confirmed {
@@ -116,16 +120,17 @@ impl<'a> Attempt<'a> {
         is_confirmed
     }
 
-    /// Why the ledger could not be fast-forwarded. `None` if no source claims to have pruned the block.
+    /// Why the ledger could not continue at a later block. `None` if no orderer claims to have pruned the ledger's next
+    /// block.
     #[must_use]
     pub fn obstacle(&self) -> Option<String> {
         (!self.obstacles.is_empty()).then(|| self.obstacles.join("; "))
     }
 }
 
-/// The first pause between attempts to fast-forward. Later pauses double, up to [`PAUSE_MAX`].
+/// The first pause between attempts to continue a ledger at a later block. Later pauses double, up to [`PAUSE_MAX`].
 const PAUSE_MIN: Duration = Duration::from_secs(2);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 
-/// How long to wait for a source that may still have the next block, or that has the lowest first block.
+/// How long to wait for an orderer that may still have the ledger's next block, or that has the lowest first block.
 const TIMEOUT: Duration = Duration::from_secs(60);

@@ -18,42 +18,46 @@ pub const BATCH_BYTES_MAX: usize = 1 << 20;
 /// Longest time that a batch waits for more envelopes while the nodes are slow to acknowledge.
 pub const BATCH_WAIT_MAX: Duration = Duration::from_millis(20);
 
-/// An envelope that comes within this time after a batch cannot be a client's reaction to an acknowledgement. An
-/// acknowledgement takes longer, because nodes collect bodies for this long before they sync them.
+/// An envelope that comes within this time after a batch was sent shows that several clients are sending, because it
+/// cannot be a client's reaction to an acknowledgement. An acknowledgement takes longer, because nodes collect requests
+/// for this long before they sync them.
 pub const BATCH_FOLLOWED_WITHIN: Duration = Duration::from_millis(2);
 
 /// The interval between batches while envelopes follow each batch within [`BATCH_FOLLOWED_WITHIN`].
 pub const BATCHES_APART: Duration = Duration::from_millis(6);
 
-/// The longest time that the leader's frontend gathers envelopes for a block.
+/// The longest time that the leader's frontend holds envelopes back, so that one request fills a block.
 pub const GATHER_MAX: Duration = Duration::from_millis(25);
-/// The leader's frontend stops gathering envelopes when none has come for this long.
+/// The leader's frontend submits the envelopes that it holds back when no further one has come for this long.
 pub const GATHER_QUIET: Duration = Duration::from_millis(3);
 
 /// The base of the dispatch timeout: how long an envelope waits for another frontend's request to order it. The timeout
-/// adds [`DISPATCH_TIMEOUT_DECISIONS`] usual decision times, up to [`DISPATCH_TIMEOUT_MAX`]. The leader timeout lets a
-/// leader take about as long.
+/// adds [`DISPATCH_TIMEOUT_DECISIONS`] usual decision times, up to [`DISPATCH_TIMEOUT_MAX`]. The consensus lets a
+/// leader take about as long before it is suspected.
 pub const DISPATCH_TIMEOUT_MIN: Duration = Duration::from_millis(100);
-/// How many usual decision times the dispatch timeout adds to [`DISPATCH_TIMEOUT_MIN`].
+/// How many average decision times are added to [`DISPATCH_TIMEOUT_MIN`], to get the time that an envelope waits for
+/// another frontend's request.
 pub const DISPATCH_TIMEOUT_DECISIONS: u32 = 4;
-/// The cap on the dispatch timeout, before it is extended for a follower's turn and an envelope's size.
+/// The cap on the time that an envelope waits for another frontend's request. The followers' staggering and the
+/// envelope's size add to it.
 pub const DISPATCH_TIMEOUT_MAX: Duration = Duration::from_secs(2);
 
-/// The longest that a small envelope waits: at the follower with the last turn, or for a probe.
+/// The longest that a small envelope waits before its own frontend submits it: at the follower whose timeout is
+/// longest, or behind a test request (probe).
 pub(crate) const WAIT_MAX: Duration = DISPATCH_TIMEOUT_MAX.saturating_mul(2);
 
-/// A node lags if it has not delivered an instance that it has known for this long to be decided. The lag must show
-/// before [`WAIT_MAX`].
+/// A node lags if it has not delivered an instance that it has known for this long to be decided. Must be below
+/// [`WAIT_MAX`], so that the lag is known when a waiting envelope's time runs out.
 pub(crate) const LAG_MIN: Duration = Duration::from_secs(2);
 
-/// What each MiB of an envelope adds to its dispatch timeout. A large envelope may reach the leader later than a
-/// follower.
+/// What each MiB of an envelope adds to the time that it waits for another frontend's request. A large envelope may
+/// reach the leader later than a follower.
 pub const DISPATCH_TIMEOUT_PER_MIB: Duration = Duration::from_millis(50);
-/// The most that an envelope's size adds to its dispatch timeout.
+/// The most that an envelope's size adds to the time that it waits for another frontend's request.
 pub const DISPATCH_TIMEOUT_FOR_SIZE_MAX: Duration = Duration::from_millis(500);
 
-/// Envelopes are forwarded only if the fastest of this frontend's recent requests was decided within this time, which
-/// shows that the leader is near.
+/// Envelopes are forwarded to the leader only if the fastest of this frontend's recent requests was decided within this
+/// time, which shows that the leader is near.
 pub const FORWARD_DECISION_MAX: Duration = Duration::from_millis(15);
 
 /// The most that forwarded envelopes may add to the leader's outgoing traffic.
@@ -66,10 +70,11 @@ pub const FORWARDED_ENVELOPE_BYTES_MAX: usize = 64 << 10;
 /// are dropped.
 pub const FORWARDED_BYTES_MAX: usize = 2 << 20;
 
-/// Waiting envelopes are announced to the leader once they total this many bytes, or number
+/// A follower's frontend tells the leader which waiting envelopes it holds once they total this many bytes, or number
 /// [`ANNOUNCED_ENVELOPES_MAX`].
 pub const ANNOUNCED_BYTES_MIN: usize = 64 << 10;
-/// Waiting envelopes are announced to the leader once there are this many, whatever their size.
+/// A follower's frontend tells the leader which waiting envelopes it holds once there are this many, whatever their
+/// size.
 pub const ANNOUNCED_ENVELOPES_MAX: usize = 512;
 
 /// How many recent envelopes a frontend remembers, to recognise their copies. The cache takes 2 MiB.
@@ -86,7 +91,8 @@ pub const UNDER_WAY_MAX: usize = 1024;
 /// batches grow with the load and an idle frontend adds no delay.
 pub const REQUESTS_UNHELD_MAX: usize = 16;
 
-/// Far from the nodes, one full request may be in flight for each such span of the round trip. That allows 400 MiB/s.
+/// Far from the nodes, one request with a full batch may be in flight for each such span of the round trip. That allows
+/// 400 MiB/s.
 pub(crate) const ROUND_TRIP_PER_REQUEST: Duration = Duration::from_micros(2500);
 
 /// How long after the arrival of a small envelope its client is told that no acknowledgement came. A gateway waits 10 s
@@ -115,12 +121,13 @@ pub const RETRY_BYTES_MAX: usize = 4 << 20;
 /// A request without enough acknowledgements is sent again after this long to the nodes that did not answer.
 pub const RESEND_AFTER: Duration = Duration::from_secs(5);
 
-/// Acknowledged requests are kept this long for nodes that were away, up to [`SETTLED_BYTES_MAX`].
+/// Acknowledged requests are kept this long, to resend them to nodes that were away, up to [`SETTLED_BYTES_MAX`].
 pub const SETTLED_KEPT: Duration = Duration::from_secs(10);
-/// Most bytes of acknowledged requests that are kept for nodes that were away.
+/// Most bytes of acknowledged requests that are kept to resend them to nodes that were away.
 pub const SETTLED_BYTES_MAX: usize = 16 << 20;
 
-/// The least interval between the starts of two sessions.
+/// The least interval between the starts of two sessions of one frontend. Each new session sends all unacknowledged
+/// requests again.
 pub const SESSIONS_APART: Duration = Duration::from_secs(1);
 
 /// Most bytes that may be queued for one node. Past the bound the node counts as lagging, and is sent what it lacks
@@ -129,10 +136,11 @@ pub const OUTBOX_BYTES_MAX: usize = 16 << 20;
 /// Most frames that may be queued for one node, besides the bound [`OUTBOX_BYTES_MAX`].
 pub const OUTBOX_FRAMES_MAX: usize = 20_000;
 
-/// Bytes of the answer to Hello: a list of up to `frontend_shim::links::frame::CHANNELS_MAX` channels.
+/// Most bytes of a node's answer to a frontend's opening Hello message: a list of up to
+/// `frontend_shim::links::frame::CHANNELS_MAX` channels.
 pub const WELCOME_BYTES_MAX: usize = 2 << 20;
 
-/// How long a node may take to answer Hello.
+/// How long a node may take to answer a frontend's opening Hello message.
 pub const WELCOME_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The first pause after a failed connection to a node, before the next attempt.
@@ -146,19 +154,21 @@ pub const PING_INTERVAL: Duration = Duration::from_secs(5);
 /// A node that has sent nothing for this long counts as disconnected.
 pub const SILENCE_MAX: Duration = Duration::from_secs(15);
 
-/// Most answers of nodes that wait for the relay. At this bound, the links are not read.
+/// Most answers of nodes that may be queued for the frontend's task that tracks requests (the relay). At this bound,
+/// the connections to the nodes are not read.
 pub const ANSWERS_WAITING_MAX: usize = 4096;
 
-/// Most blocks of a channel that nodes may push beyond the last certified block.
+/// Most blocks of a channel that nodes may send a frontend beyond the last block that has enough signatures.
 pub const WINDOW_BLOCKS_MAX: u64 = 256;
-/// Nodes may always push this many blocks of a channel beyond the last certified block, however large they are.
+/// Nodes may always send a frontend this many blocks of a channel beyond the last one that has enough signatures,
+/// however large they are.
 pub const WINDOW_BLOCKS_MIN: u64 = 4;
 
-/// The bytes of block bodies that the window of pushed blocks is meant to hold. The window narrows when blocks are
-/// large.
+/// About how many bytes of block bodies nodes may send a frontend ahead of the last block that has enough signatures.
+/// With large blocks, fewer blocks may be sent ahead.
 pub const WINDOW_BYTES: usize = 32 << 20;
 
-/// Bytes of bodies that one node can make a channel's collector hold, unless a single body is larger.
+/// Most bytes of block bodies that one node can make a frontend hold for one channel, unless a single body is larger.
 pub const BODY_BYTES_PER_NODE_MAX: usize = 32 << 20;
 
 /// How long the body of an otherwise complete block may be missing before another node is asked. The wait doubles with
@@ -167,10 +177,11 @@ pub const BODY_AFTER_MIN: Duration = Duration::from_millis(250);
 /// The longest wait for a block body from a node that is asked for the first time, except on a slow link.
 pub const BODY_AFTER_MAX: Duration = Duration::from_secs(8);
 
-/// A node that owed a body and did not send it is not waited for during this time, or longer on a slow link.
+/// A node that failed to send a block body in its turn, or when asked, is not waited for during this time, or longer on
+/// a slow link.
 pub const SILENT_SOURCE_SKIPPED: Duration = Duration::from_secs(10);
 
-/// How long a collector waits before it uses a ledger again that has failed.
+/// How long the task that collects a channel's signed blocks waits before it uses a ledger again that has failed.
 pub const LEDGER_RETRY_AFTER: Duration = Duration::from_secs(1);
 
 /// At most one log line per node and kind of misbehaviour is written in this time. The counters count every case.

@@ -8,10 +8,11 @@ use bytes::Bytes;
 
 /// A queue of requests for one node.
 pub trait Link {
-    /// Encodes a sealed request once for all links. The frame must end with the request's bytes.
+    /// Encodes a signed request once for all links. The frame must end with the request's bytes.
     fn frame(request: &Bytes) -> Bytes;
 
-    /// Queues a frame. Returns `false` if there is no session or the queue is full; the frame is offered again later.
+    /// Queues a frame. Returns `false` if the node is not connected or the queue is full; the frame is offered again
+    /// later.
     fn send(&self, frame: Bytes) -> bool;
 
     /// Reports what the node did, for counters and the log. No decision depends on these reports.
@@ -45,13 +46,13 @@ impl<L: Link> Link for Arc<L> {
     }
 }
 
-/// A link without a socket, from which its owner takes the sealed requests. The queue is unbounded, so the owner
+/// A link without a socket, from which its owner takes the signed requests. The queue is unbounded, so the owner
 /// empties it after every call that may send.
 #[derive(Clone, Debug, Default)]
 pub struct Mailbox(Rc<RefCell<Vec<Bytes>>>);
 
 impl Mailbox {
-    /// The sealed requests that were sent since the last call.
+    /// The signed requests that were sent since the last call.
     #[must_use]
     pub fn take(&self) -> Vec<Bytes> {
         self.0.take()

@@ -18,8 +18,8 @@ pub enum Bodies {
 
 /// A node's answer to a request.
 ///
-/// [`Answer::Stale`] is accompanied by an answer to [`mod_smart::request::NO_REQUEST`] that names the lowest open
-/// session. Older frontends ignore that as an answer in another session.
+/// [`Answer::Stale`] is accompanied by an answer to [`mod_smart::request::NO_REQUEST`] that names the lowest session
+/// number that the frontend may use. Older frontends ignore that as an answer in another session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RequestAnswer {
     /// The frontend's session.
@@ -31,7 +31,7 @@ pub struct RequestAnswer {
     pub answer: Answer,
 }
 
-/// A block with one node's signature.
+/// A block as one node sends (pushes) it to a frontend: the header, that node's signature, and sometimes the body.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Push {
     pub channel: ChannelId,
@@ -47,12 +47,13 @@ pub struct Push {
     pub metadata_value: Bytes,
     /// The node's encoded `common.MetadataSignature`.
     pub signature: Bytes,
-    /// The encoded `common.BlockData`, from the node whose turn it is and in answer to a fetch.
+    /// The encoded `common.BlockData`, sent only by the node whose turn it is for this block, or in answer to a fetch.
     pub body: Option<Bytes>,
 }
 
 impl Push {
-    /// Whether both pushes have the same header and metadata value, so that a signature of one is valid for the other.
+    /// Whether both nodes' copies of a block have the same header and metadata value, so that a signature of one is
+    /// valid for the other.
     pub(crate) fn has_header_of(&self, other: &Self) -> bool {
         (self.previous_hash, self.data_hash) == (other.previous_hash, other.data_hash)
             && self.metadata_value == other.metadata_value

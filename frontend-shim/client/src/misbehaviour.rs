@@ -5,17 +5,18 @@
 pub enum Misbehaviour {
     /// A block signature that does not verify, or is another node's.
     WrongSignature,
-    /// A block header or metadata value that is not the certified one, or two for one number.
+    /// A block header or metadata value that differs from the one with enough signatures, or two different ones for one
+    /// block number.
     WrongHeader,
     /// A body that does not belong to its header.
     WrongBody,
-    /// The node sent no block body, although it had the turn or was asked.
+    /// The node sent no block body, although it was its turn to send it, or it was asked.
     SilentBody,
-    /// A block that was not asked for.
+    /// The node sent a block beyond the range that the frontend allows, or a block body that was not asked for.
     BeyondCredit,
     /// Bytes that are no message, or a message out of place.
     Garbage,
-    /// The node refuses a session.
+    /// The node refuses to open a session with this frontend.
     Refused,
 }
 

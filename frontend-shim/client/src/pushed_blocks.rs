@@ -1,4 +1,4 @@
-//! The window of pushed blocks of one channel that wait to be certified.
+//! The blocks of one channel that nodes have sent (pushed) to a frontend, and that wait for enough signatures.
 //!
 //! Each node has two slots for each block: one for its tentative push of the latest regency, one for its decided push.
 //! So a node that sends too much displaces only its own pushes. Bodies are accepted from the node whose turn it is and
@@ -15,18 +15,19 @@ use crate::limits::{BODY_BYTES_PER_NODE_MAX, WINDOW_BLOCKS_MAX};
 use crate::message::{Bodies, Push, body_source};
 use crate::misbehaviour::Misbehaviour;
 
-/// The blocks of one channel that nodes have pushed, from the lowest uncertified block on.
+/// The blocks of one channel that nodes have sent to this frontend, from the lowest block on that lacks enough
+/// signatures.
 #[derive(Debug)]
 pub struct PushedBlocks {
     frontend: FrontendId,
     bodies: Bodies,
     view: View,
-    /// The lowest block that is not certified.
+    /// The number of the lowest block that does not have enough signatures yet.
     next: u64,
-    /// The first block that no node may push yet.
+    /// The number of the first block that nodes may not send yet.
     until: u64,
     pushes: BTreeMap<u64, BTreeMap<Place, Push>>,
-    /// Bytes of bodies held from each node.
+    /// The bytes of block bodies held from each node.
     body_bytes: Vec<usize>,
     /// The nodes that were asked for the body of the next block.
     asked: Voters,
@@ -34,14 +35,14 @@ pub struct PushedBlocks {
     refuted: Voters,
 }
 
-/// The key of a push among those of one block: its sender, and whether the sender reports the block as decided.
+/// The key of one node's copy of a block: its sender, and whether the sender reports the block as decided.
 type Place = (ReplicaId, bool);
 
-/// The misbehaviour of a push's sender, with details for the log.
+/// The misbehaviour of a node that sent a block, with details for the log.
 pub type MisbehaviourReport = (Misbehaviour, String);
 
 impl PushedBlocks {
-    /// An empty window for a channel whose blocks below `next` are certified.
+    /// Starts without blocks, for a channel whose blocks below `next` already have enough signatures.
     #[must_use]
     pub fn new(next: u64, (frontend, bodies): (FrontendId, Bodies), view: View) -> Self {
         let body_bytes = vec![0; view.n()];
@@ -49,13 +50,13 @@ impl PushedBlocks {
         Self { frontend, bodies, view, next, until, pushes, body_bytes, asked, refuted: Voters::NONE }
     }
 
-    /// The block to be certified next.
+    /// The number of the lowest block that does not have enough signatures yet.
     #[must_use]
     pub const fn next(&self) -> u64 {
         self.next
     }
 
-    /// The first block that no node may push yet.
+    /// The number of the first block that nodes may not send yet.
     #[must_use]
     pub const fn until(&self) -> u64 {
         self.until
@@ -68,7 +69,8 @@ impl PushedBlocks {
     pub fn put(&mut self, replica: ReplicaId, mut push: Push) -> Result<(), MisbehaviourReport> {
         let number = push.number;
         if number < self.next {
-            // The node is slower than the quorum, or repeats the block after a reconnect.
+            // The block already has enough signatures. The node is slower than the quorum, or repeats the block after a
+            // reconnect.
             return Ok(());
         }
         if number >= self.until {
@@ -95,7 +97,7 @@ impl PushedBlocks {
         Ok(())
     }
 
-    /// The pushes of the next block.
+    /// Each node's copies of the lowest block that lacks enough signatures.
     pub fn of_next(&self) -> impl Iterator<Item = (ReplicaId, &Push)> {
         let pushes = self.pushes.get(&self.next).into_iter().flatten();
         pushes.map(|((replica, _), push)| (*replica, push))
@@ -108,13 +110,14 @@ impl PushedBlocks {
     }
 
     /// Drops a node's body of the next block, which has proved wrong. No further body is accepted from that node until
-    /// it is asked. Otherwise the node could keep the search from ever turning to another one.
+    /// it is asked. Otherwise the node could send wrong bodies for ever, and no other node would be asked.
     pub fn drop_body(&mut self, replica: ReplicaId) {
         self.refuted.insert(replica);
         [false, true].into_iter().for_each(|is_decided| self.take_body(self.next, (replica, is_decided)));
     }
 
-    /// Moves to the following block, with a window of `window_blocks`.
+    /// Drops the block that now has enough signatures, and lets nodes send up to `window_blocks` blocks from the
+    /// following one on.
     pub fn advance(&mut self, window_blocks: u64) {
         let done = self.next;
         let places: Vec<_> = self.pushes.get(&done).into_iter().flat_map(BTreeMap::keys).copied().collect();
@@ -124,11 +127,11 @@ impl PushedBlocks {
         self.pushes.remove(&done);
         self.next += 1;
         (self.asked, self.refuted) = (Voters::NONE, Voters::NONE);
-        // The window's end never moves back: nodes may already have been told that they can push that far.
+        // Never lower the limit: nodes may already have been told that they can send blocks up to it.
         self.until = self.until.max(self.next + window_blocks);
     }
 
-    /// Takes the body out of a push. Fails if this node was not entitled to send the body.
+    /// Takes the body out of a block that a node has sent. Fails if this node was not entitled to send the body.
     fn wanted_body(&self, replica: ReplicaId, push: &mut Push) -> Result<Option<Bytes>, MisbehaviourReport> {
         let Some(body) = push.body.take() else { return Ok(None) };
         let is_its_turn = body_source(self.frontend, push.number, &self.view) == replica;
@@ -139,8 +142,9 @@ impl PushedBlocks {
         Err((Misbehaviour::BeyondCredit, "a body that was not asked for".to_owned()))
     }
 
-    /// Stores a block body, unless that exceeds its sender's bound. A dropped body is fetched when its block is next. A
-    /// node's only body always fits, and so does the body of the next block.
+    /// Stores a block body, unless that exceeds `BODY_BYTES_PER_NODE_MAX` for its sender. A dropped body is fetched
+    /// when its block is the next to be completed. A node's only body always fits, and so does the body of the next
+    /// block.
     fn keep_body(&mut self, number: u64, place: Place, body: Bytes) {
         if number == self.next && self.refuted.contains(place.0) {
             return;

@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use crate::limits::SESSIONS_APART;
 
-/// When the next session begins.
+/// Decides when a frontend may begin its next session, so that sessions are at least [`SESSIONS_APART`] apart.
 #[derive(Debug, Default)]
 pub struct SessionPace {
     begun: Option<Instant>,

@@ -1,11 +1,12 @@
-//! Counts the signatures under one block number until a header is certified.
+//! Counts the signatures under one block number until a header has enough to be *certified*.
 //!
-//! A push counts for its header and metadata value together, once per node, and only after its signature has been
-//! verified: peers will verify it too. The [`SignatureVerifier`] decides which signatures certify a header. Tentative
-//! pushes count only within their regency ([`crate::finality`]). Nothing is verified twice, and nothing after the
-//! certificate is complete. A node may sign a decided header anew, since its first certificate may not have counted.
+//! A *push*, one node's signed copy of the block, counts for its header and metadata value together, once per node, and
+//! only after its signature has been verified: peers will verify it too. The [`SignatureVerifier`] decides which
+//! signatures certify a header. Tentative pushes count only within their regency ([`crate::finality`]). Nothing is
+//! verified twice, and nothing after the certificate is complete. A node may sign a decided header anew, since its
+//! first X.509 certificate may not have counted.
 //!
-//! The simulator's frontends use it too, with cheaper signatures.
+//! The simulator's frontends use this module too, with cheaper signatures.
 
 use std::collections::BTreeMap;
 
@@ -34,18 +35,19 @@ pub trait SignatureVerifier {
         false
     }
 
-    /// Do these nodes' signatures certify the block?
+    /// Whether these nodes' signatures are enough to make the block final and valid for peers.
     fn certifies<'a>(&self, replicas: Voters, signed: impl Iterator<Item = &'a Self::Signed>) -> bool
     where
         Self::Signed: 'a;
 }
 
-/// Collects the nodes' signatures for one block number, until one header is certified.
+/// Collects the nodes' signatures for one block number, until one header has enough.
 #[derive(Debug)]
 pub struct Tally<S> {
     number: u64,
     previous_hash: [u8; 32],
-    /// The pushes of each node that were examined, without bodies. Bounded, because a node's regency may keep changing.
+    /// The copies of the block from each node that were examined, without bodies. Bounded, because a node may send the
+    /// block again under each new leader.
     examined: BTreeMap<ReplicaId, Vec<Push>>,
     candidates: Vec<Candidate<S>>,
 }
@@ -90,7 +92,8 @@ impl<S: Clone> Tally<S> {
         Self { number, previous_hash, examined: BTreeMap::new(), candidates: Vec::new() }
     }
 
-    /// Examines pushes until a header is certified. Passes misbehaviour to `report`.
+    /// Examines the nodes' signed copies of the block until one header has enough signatures. Passes misbehaviour to
+    /// `report`.
     pub fn count<'a>(
         &mut self,
         pushes: impl IntoIterator<Item = (ReplicaId, &'a Push)>,
@@ -111,8 +114,8 @@ impl<S: Clone> Tally<S> {
         None
     }
 
-    /// Examines a node's push, once for each finality. A decided header is examined again if it has a new signature, a
-    /// few times at most.
+    /// Verifies and counts a node's signed copy of the block: once for each regency in which it is tentative, and once
+    /// as decided. A decided header is examined again if it has a new signature, a few times at most.
     ///
     /// # Errors
     /// The node has misbehaved.
@@ -141,7 +144,7 @@ impl<S: Clone> Tally<S> {
                 Finality::Decided => {
                     Err((Misbehaviour::WrongHeader, "it does not follow the block before it".to_owned()))
                 }
-                // The node may have had to roll back the previous block.
+                // A tentative block may follow a tentative one that was rolled back, so this is no misbehaviour.
                 Finality::Tentative(_) => Ok(()),
             };
         }
@@ -152,7 +155,8 @@ impl<S: Clone> Tally<S> {
                 verified => verified.map(Some).map_err(|what| (Misbehaviour::WrongSignature, what)),
             }
         };
-        // If the node has signed this header already, its new finality counts with either signature.
+        // If the node has signed this header already, count what it now reports (decided, or tentative in a later
+        // regency) with either signature.
         let signed = self.candidates.iter_mut().find(|candidate| candidate.says(&push.data_hash, &push.metadata_value));
         if let Some(candidate) = signed.filter(|candidate| candidate.signatures.contains_key(&replica)) {
             candidate.support.add(replica, push.finality);
@@ -168,7 +172,7 @@ impl<S: Clone> Tally<S> {
         Ok(())
     }
 
-    /// The header that is certified, if one is.
+    /// The header that has enough signatures, with those signatures. `None` if there is none yet.
     pub fn certified(&self, verifier: &impl SignatureVerifier<Signed = S>) -> Option<Certified<S>> {
         let (candidate, voters) =
             self.candidates.iter().find_map(|candidate| Some((candidate, candidate.final_by(verifier)?)))?;
@@ -182,7 +186,7 @@ impl<S: Clone> Tally<S> {
         })
     }
 
-    /// The nodes that report as decided a header other than the certified one.
+    /// The nodes that report as decided a header other than the one with enough signatures.
     #[must_use]
     pub fn dissenters(&self, certified: &Certified<S>) -> Voters {
         let others = self.candidates.iter().filter(|candidate| !candidate.says(&certified.data_hash, &certified.value));
@@ -225,8 +229,8 @@ impl<S> Candidate<S> {
     }
 }
 
-/// The most regencies in which one node's pushes of one block are examined. A block is decided long before, unless the
-/// node is faulty.
+/// For how many regencies (leaders' terms) one node's tentative signatures of one block are examined. A block is
+/// decided long before, unless the node is faulty.
 const REGENCIES_MAX: usize = 8;
 
 /// The most signatures of one node that are examined for a decided block.

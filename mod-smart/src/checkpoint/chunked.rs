@@ -12,9 +12,9 @@ use crate::limits::{STATE_CHUNK_BYTES, STATE_CHUNKS_MAX};
 /// An application's snapshot: the concatenation of its pieces.
 #[derive(Clone, Debug)]
 pub struct Snapshot {
-    /// The bytes, in order.
+    /// The snapshot's bytes, as consecutive slices that share the application's memory.
     pub pieces: Vec<Bytes>,
-    /// Where chunks begin.
+    /// How the snapshot is split into chunks for hashing and state transfer.
     pub chunking: Chunking,
 }
 
@@ -24,7 +24,7 @@ pub enum Chunking {
     /// A new chunk begins every [`STATE_CHUNK_BYTES`], regardless of the snapshot's pieces.
     Fixed,
     /// Each piece of the snapshot begins a chunk, so an unchanged piece keeps its chunks even if its offset changes. A
-    /// state that fits into one chunk, or that would have more than [`STATE_CHUNKS_MAX`], is cut as [`Self::Fixed`].
+    /// state that fits into one chunk, or that would have more than [`STATE_CHUNKS_MAX`], is split as [`Self::Fixed`].
     ByPiece,
 }
 
@@ -51,7 +51,7 @@ impl From<Bytes> for Snapshot {
     }
 }
 
-/// The bytes of [`super::join_state`] in chunks, with their manifest.
+/// A checkpoint's state (the bytes of [`super::join_state`]) split into chunks, with the manifest of their digests.
 #[derive(Clone, Debug)]
 pub struct ChunkedState {
     chunks: Vec<Vec<Bytes>>,
@@ -60,7 +60,7 @@ pub struct ChunkedState {
 }
 
 impl ChunkedState {
-    /// Cuts a state into chunks. A chunk that shares its memory with a chunk of the `earlier` state is not hashed
+    /// Splits a state into chunks. A chunk that shares its memory with a chunk of the `earlier` state is not hashed
     /// again.
     ///
     /// # Errors
@@ -90,14 +90,16 @@ impl ChunkedState {
         Ok(Self { chunks, manifest, chunking })
     }
 
-    /// A state that was cut by piece, from chunks that the caller has verified against this manifest.
+    /// Rebuilds a state that was split as [`Chunking::ByPiece`], from chunks that the caller has verified against this
+    /// manifest.
     #[must_use]
     pub fn from_verified(manifest: Manifest, chunks: &[Bytes]) -> Self {
         let chunks = chunks.iter().map(|chunk| vec![chunk.clone()]).collect();
         Self { chunks, manifest, chunking: Chunking::ByPiece }
     }
 
-    /// The chunks that have one of these digests. If the state is cut by piece, the chunks are not copied.
+    /// The chunks that have one of these digests. If the state was split as [`Chunking::ByPiece`], the chunks are not
+    /// copied.
     #[must_use]
     pub fn find(&self, digests: &BTreeSet<Digest>) -> BTreeMap<Digest, Bytes> {
         let found = self.manifest.chunks.iter().zip(&self.chunks).filter(|(digest, _)| digests.contains(digest));

@@ -1,7 +1,7 @@
 //! The encoding of every protocol value, as one table.
 //!
 //! Other releases send these bytes and journals hold them, so a row never changes and a tag is never reused.
-//! `tests/worlds/encoding.rs` pins them.
+//! `tests/worlds/encoding.rs` compares the encodings with recorded bytes.
 
 use super::wire::{Blob, Format, List, Wire, enums, read_field, structs, write_field};
 use super::{CodecError, Reader, Writer};
@@ -117,8 +117,8 @@ impl Wire for Status {
     }
 }
 
-/// A list of requests, each with its length. Their seals are not verified here: [`Sealed::<Message>::open`] does that,
-/// unless a proof covers their digests.
+/// A list of requests, each with its length. The clients' signatures are not verified here: [`Sealed::<Message>::open`]
+/// does that, unless the proof of a decision covers the requests' digests.
 struct Requests;
 
 impl Format<Vec<Sealed<Request>>> for Requests {
@@ -132,7 +132,7 @@ impl Format<Vec<Sealed<Request>>> for Requests {
     }
 }
 
-/// A request without a length, which takes the rest of the input.
+/// The encoding of a request that is a record's last field. It has no length prefix, and takes the rest of the input.
 struct LastRequest;
 
 impl Format<Sealed<Request>> for LastRequest {

@@ -1,10 +1,10 @@
-//! The trait by which one declaration gives both directions of an encoding.
+//! The [`Wire`] trait, and macros that derive both the encoder and the decoder of a type from one declaration.
 
 use bytes::Bytes;
 
 use super::{CodecError, Reader, Writer};
 
-/// A value with one encoding.
+/// A type with exactly one binary encoding.
 pub(crate) trait Wire: Sized {
     fn write(&self, writer: &mut Writer);
     fn read(reader: &mut Reader) -> Result<Self, CodecError>;

@@ -10,8 +10,8 @@ use crate::message::{Message, Status};
 use crate::quorum::{View, Voters};
 use crate::seal::Seal;
 
-/// The withdrawal of a replica that has lost votes. The replica announces that it stops voting, waits for its turn, and
-/// exits only if the others can order without it.
+/// Takes a replica out of service whose journal lacks votes that it has cast. The replica announces that it stops
+/// voting, waits for a time that grows with its id, and exits only if the others can order without it.
 #[derive(Clone, Debug)]
 pub struct VoterWithdrawal {
     me: ReplicaId,
@@ -63,8 +63,9 @@ impl VoterWithdrawal {
         Some(Action::Send(Recipients::Others, Message::Status(status)))
     }
 
-    /// How long the replica waits, sending nothing, before it exits. By then it has the STATUS of the replicas with
-    /// lower ids. Replica 0 waits too, or it would decide whether to exit before it has heard from anybody.
+    /// How long a replica with lost votes waits, sending nothing, before it exits. The wait grows with the id, so that
+    /// the replica knows by then which replicas with lower ids have stopped voting. Replica 0 waits too, or it would
+    /// decide whether to exit before it has heard from anybody.
     #[must_use]
     pub fn pause(&self) -> Duration {
         STEP * (1 + u32::from(self.me.0)).min(STEPS_MAX)

@@ -39,7 +39,7 @@ impl Voters {
         self.0
     }
 
-    /// The set of a bit mask.
+    /// The set whose members are the set bits of `bits`.
     #[must_use]
     pub const fn from_bits(bits: u128) -> Self {
         Self(bits)

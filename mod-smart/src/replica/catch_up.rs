@@ -3,9 +3,9 @@
 //! Peers take timed turns as the source of decisions, and no reply prolongs the running turn. So a faulty source costs
 //! one turn.
 //!
-//! A turn lasts a fetch interval, unless large replies take longer. The next source would then send the same decisions
-//! again over a link that is already full. So the length of a turn follows the duration of the last reply, and a turn
-//! ends early if a further reply would come too late.
+//! A turn lasts one `fetch_interval`, unless large replies take longer. The next source would then send the same
+//! decisions again over a link that is already full. So the length of a turn follows the duration of the last reply,
+//! and a turn ends early if a further reply would come too late.
 
 use std::time::Duration;
 
@@ -27,7 +27,7 @@ pub(crate) struct PeerState {
     served: Option<(InstanceId, Time)>,
     /// The first instance in the last request for decisions to this peer, and when that request was first sent.
     asked: Option<(InstanceId, Time)>,
-    /// Rate limit on the replies to this peer's probes.
+    /// Rate limit on the replies to the probes that this peer sends after it lost its disk.
     pub(crate) probes: Allowance,
     /// Rate limit on the state chunks sent to this peer.
     pub(crate) chunks: Allowance,
@@ -40,13 +40,14 @@ pub(crate) struct PeerState {
 /// The state of the current catch-up.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct CatchUp {
-    /// When to ask the next peer.
+    /// When to ask the next peer for the missing decisions.
     due: Option<Time>,
     /// The peer whose turn it is to supply decisions.
     source: Option<ReplicaId>,
-    /// The peers that have had a turn in this catch-up. A reply may arrive after its sender's turn has ended.
+    /// The peers that have been asked for decisions in this catch-up. A reply may arrive after the next peer was asked.
     asked: Voters,
-    /// How long the last reply took, capped by the time that a reply of its size can justify.
+    /// How long the last reply with decisions took, capped in proportion to its size. Determines how long a peer is
+    /// waited for.
     reply_time: Duration,
 }
 
@@ -55,7 +56,7 @@ impl CatchUp {
         self.due
     }
 
-    /// Whether a reply from this peer is awaited.
+    /// Whether this peer has been asked for decisions in the current catch-up.
     pub(crate) fn has_asked(&self, peer: ReplicaId) -> bool {
         self.asked.contains(peer)
     }
@@ -68,7 +69,8 @@ impl CatchUp {
         }
     }
 
-    /// Whether the current source's turn would end before a further reply could arrive.
+    /// Whether the time allowed to the peer that is supplying decisions would run out before a further reply could
+    /// arrive.
     fn is_ending(&self, now: Time) -> bool {
         self.due.is_some_and(|due| Duration::from_nanos(due.0.saturating_sub(now.0)) < self.reply_time)
     }
@@ -84,8 +86,8 @@ impl Replica {
         }
     }
 
-    /// Starts a catch-up from a peer that sent a message about an instance far ahead. The peer has delivered everything
-    /// before that instance's window.
+    /// Starts a catch-up from a peer that sent a message about an instance far ahead. Such a message shows that the
+    /// peer has delivered all but the last `instances_open_max` instances up to `id`.
     pub(super) fn on_far_ahead(&mut self, now: Time, peer: ReplicaId, id: InstanceId, actions: &mut Vec<Action>) {
         let delivered = InstanceId(id.0.saturating_sub(self.limits.instances_open_max));
         self.note_peer_progress(now, peer, delivered);
@@ -197,8 +199,9 @@ impl Replica {
         Ok(())
     }
 
-    /// Measures how long a reply with `bytes` new bytes took. A faulty source lengthens turns only in proportion to
-    /// what it really delivers, and only until the next reply of a correct source.
+    /// Measures how long a reply with `bytes` of new decisions took, which sets how long the next peers are waited for.
+    /// A faulty peer lengthens that wait only in proportion to what it really delivers, and only until the next reply
+    /// of a correct peer.
     fn time_reply(&mut self, now: Time, sender: ReplicaId, from: InstanceId, bytes: usize) {
         let Some(waited) = self.waited_for(now, sender, from) else { return };
         let intervals = bytes.min(BODIES_PER_MESSAGE_BYTES_MAX) / BYTES_PER_INTERVAL_MIN;
@@ -206,9 +209,9 @@ impl Replica {
         self.limit_turn(now);
     }
 
-    /// Measures a reply whose first decision is already delivered. Otherwise a faulty member could keep turns long by
-    /// overtaking every correct reply. The measurement can only shorten turns. The sender is not asked again, or two
-    /// sources would go on sending the same decisions.
+    /// Measures a catch-up reply whose first decision another peer has already supplied. Otherwise a faulty member
+    /// could keep the wait for each peer long, by overtaking every correct reply. The measurement can only shorten the
+    /// wait. The sender is not asked again, or two peers would go on sending the same decisions.
     fn time_overtaken_reply(&mut self, now: Time, sender: ReplicaId, from: InstanceId) {
         if let Some(waited) = self.waited_for(now, sender, from).filter(|waited| *waited < self.catch_up.reply_time) {
             self.catch_up.reply_time = waited;
@@ -228,7 +231,8 @@ impl Replica {
         for request in decision.requests.iter().filter(|request| self.pending.body(request.digest()).is_none()) {
             actions.push(Action::Persist(Record::Body(request.clone())));
         }
-        // A leader can withhold its vote and send the decision instead. Its pace and its share are checked even then.
+        // A leader can withhold its vote and send the decision instead. So check here too whether the leader is too
+        // slow, or orders requests of too many made-up clients.
         let (id, epoch) = (decision.proof.instance(), self.epoch());
         if self.instances.get(&id).is_some_and(|instance| instance.has_accepted(epoch)) {
             self.measure_leader(now, &decision.proof, &decision.requests);
@@ -254,16 +258,18 @@ impl Replica {
         send(peer, Message::FetchDecisions(from), actions);
     }
 
-    /// Shortens the current source's turn, so that it ends no later than a turn that begins now.
+    /// Shortens the time left to the peer that is supplying decisions, to no more than a peer would get if it were
+    /// asked now.
     fn limit_turn(&mut self, now: Time) {
-        // A peer's false claim of progress keeps a catch-up going for ever. Long turns would then delay the fetching of
-        // the next decision that is really missed.
+        // Forget the slow reply unless a correct peer is ahead. A peer's false claim of progress keeps a catch-up going
+        // for ever, and long waits would then delay fetching the next decision that is really missed.
         if self.highest_believed() == self.delivered {
             self.catch_up.reply_time = Duration::ZERO;
         }
-        // A decision with a large batch takes longer to arrive, and each further source would send it again.
+        // A decision with a large batch takes longer to arrive, and each further peer that is asked would send it
+        // again.
         let shortest = self.limits.fetch_interval * self.batch_growth() as u32;
-        // A turn leaves time for two replies, plus a margin.
+        // Give each peer time for two replies, plus a margin.
         let end = now.after(shortest.max(self.catch_up.reply_time * 5 / 2));
         self.catch_up.due = Some(self.catch_up.due.map_or(end, |due| due.min(end)));
     }
@@ -277,5 +283,6 @@ impl Replica {
 }
 
 /// A catch-up reply counts as taking at most one fetch interval per this many bytes: 2.6 MB/s by default. So a small
-/// reply never lengthens a source's turn, and a reply of any size lengthens it to at most 8 s.
+/// reply never lengthens the time that a peer gets to supply decisions, and a reply of any size lengthens it to at most
+/// 8 s.
 const BYTES_PER_INTERVAL_MIN: usize = 512 << 10;

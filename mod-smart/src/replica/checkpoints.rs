@@ -1,9 +1,9 @@
 //! Checkpointing: agreement on a state, so that the journal before it can be truncated.
 //!
-//! Each interval leaves a *mark* in the journal. Older records that recovery needs are written again after the mark:
-//! the regency, the votes of open instances, and every body that has been pending since before the previous mark. So
-//! recovery from a checkpoint needs nothing before the previous mark, and the bodies of every decision after a mark
-//! follow the previous mark.
+//! Each checkpoint interval leaves a *mark* in the journal, a record at which the journal can be truncated. Older
+//! records that recovery needs are written again after the mark: the regency, the votes of open instances, and every
+//! body that has been pending since before the previous mark. So recovery from a checkpoint needs nothing before the
+//! previous mark, and the bodies of every decision after a mark follow the previous mark.
 //!
 //! When a checkpoint is stable and matches the local state, the journal is truncated two marks before it. One interval
 //! of decisions remains for replicas that lag a little. That checkpoint is the *base*. It replaces the truncated
@@ -24,7 +24,7 @@ use crate::message::{Message, Status};
 use crate::quorum::{View, Voters};
 use crate::record::Record;
 
-/// What this replica knows of checkpoints.
+/// This replica's checkpoints, the members' votes for them, and the places at which the journal can be truncated.
 #[derive(Debug, Default)]
 pub(crate) struct Checkpoints {
     /// The newest stable checkpoint.
@@ -32,21 +32,24 @@ pub(crate) struct Checkpoints {
     /// The newest stable checkpoints, to compare with votes and local states that arrive late. A slow disk can finish a
     /// state many intervals after the others have agreed on it.
     agreed: BTreeMap<InstanceId, StableCheckpoint>,
-    /// The newest checkpoint that is stable and matches a local state.
+    /// The newest checkpoint that a quorum has signed and that matches a local state. It replaces the truncated part of
+    /// the journal, and serves state transfers.
     base: Option<(StableCheckpoint, Manifest)>,
-    /// Manifests of the newest local states.
+    /// The manifests (chunk digests) of the newest checkpoint states on this replica's disk.
     taken: BTreeMap<InstanceId, Manifest>,
     /// This replica's newest checkpoint votes.
     own_votes: BTreeMap<InstanceId, Digest>,
     /// The newest checkpoint votes of every replica.
     votes: BTreeMap<ReplicaId, BTreeMap<InstanceId, SignedCheckpoint>>,
-    /// The marks in the journal, from the last truncation on.
+    /// The instances that have a [`Record::Mark`] in the journal, from the last truncation on. The journal can be
+    /// truncated only at these records.
     marks: BTreeSet<InstanceId>,
-    /// The mark of the last truncation since this replica started.
+    /// The instance at whose [`Record::Mark`] the journal was last truncated. 0 if it was not since this replica
+    /// started.
     cut_at: InstanceId,
     /// Decisions up to this instance have been truncated from the journal.
     log_start: InstanceId,
-    /// See [`Replica::enable_checkpoint_backoff`].
+    /// Whether ever fewer checkpoints are taken while none becomes stable: see [`Replica::enable_checkpoint_backoff`].
     backs_off: bool,
 }
 
@@ -61,15 +64,16 @@ impl Checkpoints {
         self.log_start
     }
 
-    /// The base checkpoint, which serves state transfers.
+    /// The newest checkpoint that a quorum has signed and that matches a local state. State transfers are served from
+    /// it.
     pub(crate) fn base_with_manifest(&self) -> Option<(&StableCheckpoint, &Manifest)> {
         self.base.as_ref().map(|(stable, manifest)| (stable, manifest))
     }
 
     /// Whether to take the checkpoint that is due at `instance`. A host that needs several intervals to save a state
-    /// skips different checkpoints than its peers do, and votes when they have forgotten theirs. So while no checkpoint
-    /// becomes the base, all replicas take ever fewer: only at multiples of a power of two, which replicas with
-    /// different strides still have in common.
+    /// skips different checkpoints than its peers do, and votes when they have forgotten theirs. So while no local
+    /// checkpoint becomes stable, all replicas take ever fewer: only at multiples of a power of two, which replicas
+    /// with different strides still have in common.
     fn is_worth_taking(&self, instance: InstanceId, interval: u64) -> bool {
         let base = self.base_with_manifest().map_or(0, |(stable, _)| stable.instance().0);
         let intervals_since = instance.0.saturating_sub(base) / interval;
@@ -77,7 +81,7 @@ impl Checkpoints {
         !self.backs_off || (instance.0 / interval).is_multiple_of(stride)
     }
 
-    /// Whether this chunk is stored here.
+    /// Whether chunk `index` of the checkpoint after `instance` is stored on this replica.
     pub(crate) fn has_chunk(&self, instance: InstanceId, index: u32) -> bool {
         let base =
             self.base_with_manifest().filter(|(stable, _)| stable.instance() == instance).map(|(_, manifest)| manifest);
@@ -105,8 +109,8 @@ impl Checkpoints {
         self.learn(stable);
     }
 
-    /// Forgets all but the newest local states. Only those may still become the base checkpoint, because the host does
-    /// not keep older states for long.
+    /// Forgets all but the newest local checkpoint states. Only those may still be used for truncation and state
+    /// transfer once they are stable, because the host does not keep older states for long.
     pub(crate) fn forget_old(&mut self) {
         while self.taken.len() > CHECKPOINTS_KEPT_MAX {
             self.taken.pop_first();
@@ -138,7 +142,7 @@ impl Checkpoints {
         keep_newest(&mut self.own_votes, vote.instance, vote.digest, CHECKPOINT_VOTES_MAX);
     }
 
-    /// Records a mark of the journal.
+    /// Records that the journal has a [`Record::Mark`] for this instance, and so can later be truncated there.
     pub(crate) fn mark(&mut self, instance: InstanceId) {
         self.marks.insert(instance);
         if self.marks.len() > MARKS_MAX {
@@ -146,13 +150,13 @@ impl Checkpoints {
         }
     }
 
-    /// Notes that the log begins after this instance.
+    /// Records that the journal holds only the decisions after this instance.
     pub(crate) const fn begin_log(&mut self, after: InstanceId) {
         self.log_start = after;
     }
 
-    /// Stores a checkpoint vote, unless the voter already has a vote for that instance, or the most newer votes
-    /// allowed.
+    /// Stores a checkpoint vote, unless the voter already has a vote for that instance, or has `CHECKPOINT_VOTES_MAX`
+    /// votes for later instances.
     fn record_vote(&mut self, signed: SignedCheckpoint) -> Handled {
         let votes = self.votes.entry(signed.voter).or_default();
         match votes.get(&signed.vote.instance) {
@@ -180,7 +184,8 @@ impl Checkpoints {
         view.is_quorum(voters).then(|| StableCheckpoint::collect(vote, &equal))
     }
 
-    /// Returns the mark at which to truncate the journal for a new base checkpoint, if it is later than the last one.
+    /// Returns the instance at whose [`Record::Mark`] to truncate the journal, now that the checkpoint after `instance`
+    /// is stable: the second mark before it. `None` if the journal is already truncated there.
     fn cut(&mut self, instance: InstanceId) -> Option<InstanceId> {
         let mut before = self.marks.range(..instance).rev();
         let (log_start, mark) = (*before.next()?, *before.next()?);
@@ -194,10 +199,12 @@ impl Checkpoints {
     }
 }
 
-/// While no checkpoint becomes stable, the stride between checkpoints first doubles after twice this many intervals.
+/// While no checkpoint becomes stable, the distance between checkpoints grows. It first doubles after twice this many
+/// checkpoint intervals.
 const ATTEMPTS_PER_STRIDE: u64 = 8;
 
-/// The largest stride between checkpoints, in checkpoint intervals. A readmission may have to wait that long.
+/// The largest distance between checkpoints while none becomes stable, in checkpoint intervals. A replica that lost its
+/// disk needs a stable checkpoint to vote again, and so may have to wait that long.
 const STRIDE_MAX: u64 = 32;
 
 impl Replica {
@@ -213,7 +220,7 @@ impl Replica {
         self.checkpoints.base_with_manifest().map(|(stable, _)| stable)
     }
 
-    /// Takes a checkpoint when the interval is full. Called after each delivery.
+    /// Takes a checkpoint if the last delivery completes a checkpoint interval. Called after each delivery.
     pub(super) fn checkpoint_if_due(&mut self, actions: &mut Vec<Action>) {
         if self.is_checkpoint_due() {
             self.pending.forget_implausible(|| instance::named(&self.instances));
@@ -235,7 +242,8 @@ impl Replica {
         actions.push(Action::TakeCheckpoint { instance: self.delivered, sessions: self.sessions.encode() });
     }
 
-    /// Writes a mark, followed by the older records that recovery needs.
+    /// Journals a [`Record::Mark`], at which the journal can later be truncated. After the mark, writes the older
+    /// records again that recovery would still need.
     pub(crate) fn mark(&mut self, instance: InstanceId, actions: &mut Vec<Action>) {
         self.checkpoints.mark(instance);
         let mut records = vec![Record::Mark(instance)];
@@ -284,7 +292,7 @@ impl Replica {
         }
     }
 
-    /// Resends the newest checkpoint vote after a restart, because it may not have been sent.
+    /// Resends the newest checkpoint vote after a restart, because the crash may have come before the vote was sent.
     pub(crate) fn repeat_checkpoint_vote(&self, actions: &mut Vec<Action>) {
         if let Some((&instance, &digest)) = self.checkpoints.own_votes.last_key_value()
             && !self.is_silent()
@@ -363,5 +371,6 @@ fn keep_newest<K: Ord + Copy, T>(kept: &mut BTreeMap<K, T>, at: K, value: T, cou
     }
 }
 
-/// How many marks are remembered. If no checkpoint becomes stable for this many intervals, truncation is delayed.
+/// How many truncation points of the journal ([`Record::Mark`]), and how many stable checkpoints, are remembered. If no
+/// checkpoint becomes stable for this many intervals, truncation is delayed.
 const MARKS_MAX: usize = 64;

@@ -1,9 +1,10 @@
 //! Deadlines of requests: detects a leader that orders nothing, or that leaves out waiting requests.
 //!
-//! When a request has waited for the timeout, the replica *offers* one batch of its requests to all. A correct leader
-//! orders every offer within `n` instances, whatever its load (`shares.rs`). If the offer is not ordered in time, the
-//! replica sends STOP. Other deliveries never postpone that beyond a fixed limit. The others fetch what is offered, and
-//! so come to offer it themselves (docs/internals/liveness.md#deadlines).
+//! When a request has waited for the timeout, the replica *offers* up to one batch of its pending requests, by sending
+//! their digests to all replicas. A correct leader orders every offer within `n` instances, whatever its load
+//! (`shares.rs`). If the offer is not ordered in time, the replica asks for a leader change (STOP). Other deliveries
+//! never postpone that beyond a fixed limit. The others fetch what is offered, and so come to offer it themselves
+//! (docs/internals/liveness.md#deadlines).
 
 use super::Replica;
 use super::leader_timeout::{StopReason, Work};
@@ -13,34 +14,40 @@ use crate::id::{Client, Digest, InstanceId, RequestId, Time};
 use crate::message::Message;
 use crate::sessions::RequestState;
 
-/// The overdue requests that this replica has offered to the others, with their deadlines. One offer is open at a time.
+/// The overdue requests that this replica has announced to the others (its *offer*), with the leader's deadline for
+/// ordering them. One offer is open at a time.
 #[derive(Debug, Default)]
 pub(super) struct Deadlines {
-    /// The offered requests that may still be unordered. An offer stays open across leader changes.
+    /// The overdue requests that this replica has announced to the others and that may still be unordered. They stay
+    /// announced across leader changes.
     offer: Vec<(RequestId, Digest)>,
-    /// The total size of the offered requests. The leader may have to fetch them all.
+    /// The total size of the overdue requests that this replica has announced. The leader may have to fetch them all,
+    /// and gets more time for that.
     bytes: usize,
-    /// Whether, when the offer was made, enough acknowledged requests were overdue to fill an instance.
+    /// Whether enough acknowledged requests to fill an instance were overdue when this replica last announced its
+    /// overdue requests.
     had_backlog: bool,
-    /// The requests that the limit on client names (`shares.rs`) kept out of an offer, and when. Each was the next
-    /// request of its client, so a leader that these clients reach orders them all in one round over its lanes.
+    /// The overdue requests that this replica could not announce, and when, because it may announce requests of only a
+    /// few clients in a period (`shares.rs`). Each was the next request of its client. So a correct leader that these
+    /// clients reach orders them all in one round over its clients.
     left_out: (Vec<Digest>, Time),
     owed: Option<Owed>,
-    /// When an offer was last due.
+    /// When this replica was last due to announce its overdue requests to the others.
     offered: Option<Time>,
-    /// The time from which waiting counts against the current leader.
+    /// The time from which a request's waiting counts against the current leader.
     counts_from: Time,
 }
 
-/// The current leader's obligation to order the open offer.
+/// The current leader's obligation to order the overdue requests that this replica has announced.
 #[derive(Clone, Copy, Debug)]
 struct Owed {
     since: Time,
-    /// The last instance that the group had delivered when the obligation began.
+    /// The last instance that the group had delivered when this replica announced the overdue requests to the current
+    /// leader.
     delivered: InstanceId,
-    /// Set if this replica lagged at the deadline: the instance that the others had delivered then. STOP waits until
-    /// that instance is delivered here, because the offer may be in those decisions. Set only once, because a leader
-    /// can cause ever new lags.
+    /// Set if this replica lagged when the leader's time ran out: the instance that the others had delivered then. The
+    /// request for a leader change waits until that instance is delivered here, because the overdue requests may be in
+    /// those decisions. Set only once, because a leader can cause ever new lags.
     deferred_until: Option<InstanceId>,
 }
 
@@ -51,7 +58,7 @@ impl Deadlines {
         self.left_out.0.clear();
     }
 
-    /// Since when the leader has been obliged to order the open offer.
+    /// Since when the leader has been obliged to order the overdue requests that this replica has announced.
     pub(super) fn owed_since(&self) -> Option<Time> {
         self.owed.map(|owed| owed.since)
     }
@@ -67,20 +74,21 @@ impl Replica {
         self.deadlines.had_backlog && self.pending.oldest().is_some_and(|since| now >= since.after(self.timeout()))
     }
 
-    /// When to make the next offer, or to repeat the open one, which may have been lost.
+    /// When to announce overdue requests to the other replicas, or to repeat the last announcement, which may have been
+    /// lost.
     fn offer_deadline(&self) -> Option<Time> {
         let (since, timeout) = (self.pending.oldest()?.max(self.deadlines.counts_from), self.timeout());
         let pause = if self.deadlines.owed.is_some() { timeout * 2 } else { timeout / 4 };
         Some(since.after(timeout).max(self.deadlines.offered.map_or(Time(0), |at| at.after(pause))))
     }
 
-    /// How many instances, besides the open ones, a leader may take to order an offer: two to fetch the offer, and one
-    /// turn for each member.
+    /// How many instances, besides those in progress, a leader may take to order the overdue requests that a member
+    /// announces: two to fetch them, and one for each member, because the members' announcements take turns.
     pub(super) fn turns(&self) -> usize {
         self.view.n() + 2
     }
 
-    /// When to give up on the leader, and why.
+    /// When to ask for a leader change, and for what reason.
     fn stop_deadline(&self) -> Option<(Time, StopReason)> {
         let owed = self.deadlines.owed.filter(|_| self.regencies.is_synced());
         let is_waiting = match owed {
@@ -101,13 +109,14 @@ impl Replica {
         Some(overtaken.min((stalled.max(since.after(timeout)), StopReason::Stalled)))
     }
 
-    /// Closes the offer once none of its requests is pending. Called after each event.
+    /// Ends the leader's obligation once none of the overdue requests that this replica announced is pending. Called
+    /// after each event.
     pub(super) fn watch_offer(&mut self, now: Time, actions: &mut Vec<Action>) {
         let mut is_overtaken = false;
         while let Some(&(id, _)) = self.deadlines.offer.last().filter(|request| !self.still_waits(request)) {
             self.deadlines.offer.pop();
-            // This replica resubmits the requests of ended sessions as its own. A leader must not get rid of them a
-            // second time by ending this replica's session too.
+            // This replica resubmits the acknowledged requests of ended client sessions under its own id. If the leader
+            // then ends this replica's session too, it is dropping them a second time, and is replaced.
             let is_owed = id.client == Client::Replica(self.me) && self.deadlines.owed.is_some();
             is_overtaken |= is_owed && self.sessions.state_of(id) == RequestState::Ended;
         }
@@ -158,7 +167,8 @@ impl Replica {
         }
     }
 
-    /// Sends the open offer. An offer names only digests; the receivers fetch the bodies that they lack.
+    /// Sends the digests of the overdue requests that this replica has announced and that are still pending. The
+    /// receivers fetch the bodies that they lack.
     pub(super) fn repeat_offer(&self, to: Recipients, actions: &mut Vec<Action>) {
         let offer: Vec<_> = self.deadlines.offer.iter().filter(|request| self.still_waits(request)).copied().collect();
         if !offer.is_empty() {
@@ -170,8 +180,8 @@ impl Replica {
         self.pending.is_waiting(*digest) && self.sessions.state_of(*id) == RequestState::Fresh
     }
 
-    /// Whether a correct replica has delivered beyond this replica's window. The group then makes progress, and only
-    /// this replica is stalled.
+    /// Whether a correct replica has delivered beyond the instances that are in progress here. The group then makes
+    /// progress, and only this replica is stalled.
     fn is_known_to_lag(&self) -> bool {
         let end = self.delivered.0 + self.limits.instances_open_max;
         let ahead = self.peers.iter().filter(|(_, peer)| peer.delivered.0 > end).map(|(id, _)| *id).collect();
@@ -179,5 +189,6 @@ impl Replica {
     }
 }
 
-/// How many extra timeouts a leader gets to fetch an offer that is as large as a full batch.
+/// How many extra timeouts a leader gets to fetch the overdue requests that a member announces, if they are as large as
+/// a full batch.
 const TIMEOUTS_PER_BATCH: usize = 4;

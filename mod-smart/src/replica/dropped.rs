@@ -42,7 +42,7 @@ pub enum DropReason {
     Unsolicited,
     /// The message asks for something that this replica does not hold.
     Unavailable,
-    /// The sender has used up its rate limit for this interval.
+    /// The sender has used up its rate limit for the current interval.
     RateLimited,
     /// The request pool is full.
     PoolFull,
@@ -50,7 +50,8 @@ pub enum DropReason {
     NonVoting,
     /// This replica is installing a transferred state.
     Installing,
-    /// A STOPDATA or SYNC lacks the proofs for the window of a last delivery: see [`crate::StopData::is_grounded`].
+    /// A STOPDATA or SYNC proves a last delivery, but not the earlier instances that were in progress together with it:
+    /// see [`crate::StopData::is_grounded`].
     Ungrounded,
     /// The message's content is wrong, or impossible under this group's settings.
     Invalid,
@@ -62,7 +63,7 @@ pub enum DropReason {
 pub(super) type Handled = Result<(), DropReason>;
 
 impl DropReason {
-    /// The reason for a fetched body that the pool refused with this answer.
+    /// The drop reason for a fetched request that the pool of pending requests refused with this answer.
     pub(super) const fn of_refused_body(answer: Answer) -> Self {
         match answer {
             Answer::Held => Self::Delivered,

@@ -8,7 +8,8 @@
 //! `docs/internals/recovery.md#a-leader-that-restarts` has the argument.
 //!
 //! The alternative, that a leader learns its proposals back, would need a new message and a reply from every member. An
-//! early proposal is not an `Action`, so a host that does not ask for early proposals keeps its persist barrier.
+//! early proposal is not an `Action`, so a host that does not ask for early proposals still sends nothing before the
+//! records that precede it are durable.
 
 use super::Replica;
 use super::leader_timeout::StopReason;
@@ -18,32 +19,37 @@ use crate::id::{InstanceId, Regency, ReplicaId, Time};
 use crate::message::{Message, Propose, Status};
 use crate::record::Record;
 
-/// The leader's state for early proposals.
+/// The leader's state for sending proposals before its journal has made them durable.
 #[derive(Debug, Default)]
 pub(crate) struct EarlyProposals {
     is_enabled: bool,
     resignation: Resignation,
-    /// The early proposals that the host has not taken yet: at most one for each instance that the last events opened.
+    /// The proposals that may be sent before they are durable, and that the host has not taken yet: at most one for
+    /// each instance that the last events opened.
     unsent: Vec<Propose>,
 }
 
 /// The state of the leader's resignation: a journalled STOP that takes effect only if the leader restarts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Resignation {
-    /// There is no resignation, so every proposal is durable before it is sent.
+    /// The journal holds no record that makes this leader resign after a restart, so every proposal is durable before
+    /// it is sent.
     #[default]
     None,
-    /// The resignation is journalled before the leader's WRITE in this instance, so it is durable once that vote comes
-    /// back.
+    /// The record that makes this leader resign after a restart is journalled before the leader's WRITE in this
+    /// instance, so it is durable once that vote comes back.
     Written(InstanceId),
-    /// The resignation is durable, so proposals are sent before they are synced.
+    /// The record that makes this leader resign after a restart is durable, so proposals may be sent before they are on
+    /// disk.
     Durable,
-    /// The leader found its resignation in the journal after a restart, and proposes nothing more in this regency.
+    /// The leader has restarted and may have forgotten proposals that it sent. It proposes nothing more in this
+    /// regency.
     InForce,
 }
 
 impl EarlyProposals {
-    /// Resets the resignation on entering a regency, in which nothing has been proposed yet.
+    /// Returns to sending only durable proposals, on entering a regency. Nothing has been proposed there yet, so a
+    /// restart needs no resignation.
     pub(crate) const fn entered(&mut self) {
         self.resignation = Resignation::None;
     }
@@ -67,8 +73,8 @@ impl Replica {
         self.view.has_writes() && self.view.n() > 1
     }
 
-    /// Journals the resignation before the records of a proposal, so that the resignation needs no disk sync of its
-    /// own.
+    /// Journals the record that makes this leader resign if it restarts. The record precedes those of a proposal, so it
+    /// needs no disk sync of its own.
     pub(super) fn prepare_resignation(&mut self, id: InstanceId, actions: &mut Vec<Action>) {
         if self.early_proposals.is_enabled && self.early_proposals.resignation == Resignation::None {
             self.early_proposals.resignation = Resignation::Written(id);
@@ -76,7 +82,8 @@ impl Replica {
         }
     }
 
-    /// Learns from this replica's own WRITE that the resignation is durable.
+    /// Notes that the record which makes this leader resign after a restart is durable. The leader's own WRITE shows
+    /// that, because it was journalled later and comes back only after the disk sync.
     pub(super) fn confirm_resignation(&mut self, SignedVote { vote, voter, .. }: SignedVote) {
         let is_own_write = voter == self.me && vote.kind == VoteKind::Write && vote.epoch == self.epoch();
         if is_own_write && self.early_proposals.resignation == Resignation::Written(vote.instance) {
@@ -84,7 +91,8 @@ impl Replica {
         }
     }
 
-    /// Sends a new proposal: early if the resignation is durable, otherwise after its own record.
+    /// Sends a new proposal. It goes out before it is durable if the journal already makes this leader resign after a
+    /// restart, and otherwise after its own record.
     pub(super) fn send_proposal(&mut self, propose: Propose, actions: &mut Vec<Action>) {
         match self.early_proposals.resignation {
             Resignation::Durable => self.early_proposals.unsent.push(propose),
@@ -92,8 +100,9 @@ impl Replica {
         }
     }
 
-    /// Withdraws the resignation of an idle leader, so that its restart costs no leader change. The withdrawal is
-    /// journalled after all early proposals, so a journal that holds the withdrawal holds those proposals too.
+    /// Withdraws the journal record that makes the leader resign after a restart, once the leader is idle, so that a
+    /// restart costs no leader change. The withdrawal is journalled after all proposals that were sent before they were
+    /// durable, so a journal that holds the withdrawal holds those proposals too.
     pub(super) fn withdraw_resignation_when_idle(&mut self, now: Time, actions: &mut Vec<Action>) {
         let is_idle = now >= self.pipeline.last.after(self.limits.status_interval * STATUS_INTERVALS_IDLE);
         if is_idle && matches!(self.early_proposals.resignation, Resignation::Written(_) | Resignation::Durable) {
@@ -103,7 +112,7 @@ impl Replica {
     }
 
     /// The regency that the journal's last STOP record must name: the one that this replica asks for, and at least the
-    /// next one while there is a resignation.
+    /// next one while this leader would have to resign after a restart.
     pub(super) fn journalled_stop(&self) -> Regency {
         let wanted = self.regencies.wants(self.me);
         match self.early_proposals.resignation {
@@ -112,8 +121,9 @@ impl Replica {
         }
     }
 
-    /// Resigns after a restart if the journal's last STOP is for a later regency. A STOP that was really sent cannot be
-    /// told from a resignation, but then this leader wanted to leave the regency anyway.
+    /// Makes a restarted leader resign if the journal's last STOP is for a later regency. A STOP that was really sent
+    /// cannot be told from one that was only journalled as a resignation, but then this leader wanted to leave the
+    /// regency anyway.
     pub(super) fn recover_resignation(&mut self) {
         let may_have_proposed = self.allows_early_proposals() && self.leader() == self.me && self.is_voting();
         if may_have_proposed && self.regencies.wants(self.me) > self.regencies.current {
@@ -127,9 +137,9 @@ impl Replica {
         self.early_proposals.resignation == Resignation::InForce
     }
 
-    /// Joins the STOP of a leader that has resigned. Such a leader's STATUS says that the regency has not begun,
-    /// although it has begun here. An ordinary STOP of the leader counts like any other. A faulty leader gains nothing:
-    /// it can depose only itself, and does not choose its successor.
+    /// Asks for a leader change at once if the leader has resigned after a restart. Such a leader's STATUS says that
+    /// the regency has not begun, although it has begun here. An ordinary STOP of the leader counts like any other. A
+    /// faulty leader gains nothing: it can depose only itself, and does not choose its successor.
     pub(super) fn follow_resignation(
         &mut self,
         now: Time,
@@ -148,6 +158,6 @@ impl Replica {
     }
 }
 
-/// A leader is idle when it has proposed nothing for this many STATUS intervals. Its next proposal then waits for the
-/// disk sync.
+/// A leader is idle when it has proposed nothing for this many STATUS intervals. Its next proposal is then sent only
+/// after the disk sync, not before it.
 const STATUS_INTERVALS_IDLE: u32 = 2;

@@ -4,8 +4,8 @@
 //! regency that the named replica leads, and that regency is entered when a quorum asks for it. A replica that is
 //! already in another regency ignores the command.
 //!
-//! A leader's pace is measured over a window of instances. Two leaders could avoid that for ever by handing over to
-//! each other, so hand-overs are rate-limited for each leader.
+//! A leader is replaced if it is slow on average over many instances. Two slow leaders could avoid that measurement for
+//! ever by handing over to each other, so hand-overs are rate-limited for each leader.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use super::leader_timeout::StopReason;
 use crate::action::Action;
 use crate::id::{Regency, ReplicaId, Time};
 
-/// When this replica last accepted a hand-over from each leader.
+/// When this replica last accepted a hand-over of leadership from each leader, for the rate limit.
 #[derive(Debug, Default)]
 pub(crate) struct HandOvers {
     accepted_at: BTreeMap<ReplicaId, Time>,

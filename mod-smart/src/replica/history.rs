@@ -12,7 +12,7 @@ use crate::checkpoint::StableCheckpoint;
 use crate::id::{Epoch, InstanceId};
 use crate::synchronization::{Claim, Evidence};
 
-/// The evidence for the newest deliveries.
+/// The proofs of the newest deliveries, which this replica presents at a leader change.
 #[derive(Debug, Default)]
 pub(crate) struct History {
     /// Proofs of the newest deliveries, one for each instance that may be open at a time.
@@ -37,13 +37,13 @@ impl History {
         }
     }
 
-    /// The stable checkpoint, if the proofs alone are not enough evidence for the last deliveries. The journal must
-    /// then keep that checkpoint.
+    /// The stable checkpoint, if this replica has proofs for fewer than its last `window` deliveries, as after a state
+    /// transfer. The journal must then keep that checkpoint.
     pub(crate) fn needed_checkpoint(&self, delivered: InstanceId, window: u64) -> Option<&StableCheckpoint> {
         self.ground.as_ref().filter(|_| (self.unbroken(delivered).count() as u64) < window)
     }
 
-    /// The evidence for the last delivery only.
+    /// The proof of the last delivery, or else the stable checkpoint that replaces the proof.
     pub(crate) fn last(&self, delivered: InstanceId) -> Evidence {
         match (self.proofs.get(&delivered), &self.ground) {
             (Some(proof), _) => Evidence::Decision(proof.clone()),
@@ -52,8 +52,8 @@ impl History {
         }
     }
 
-    /// The evidence for a STOPDATA: the last delivery with the proofs of its window, or else the checkpoint with the
-    /// proofs after it.
+    /// The evidence that this replica presents in STOPDATA at a leader change: the proofs of its last `window`
+    /// deliveries, or else the stable checkpoint and the proofs of the deliveries after it.
     pub(crate) fn shown(&self, delivered: InstanceId, window: u64) -> (Evidence, Vec<Claim>) {
         let is_whole = self.unbroken(delivered).count() as u64 >= window;
         let evidence = match &self.ground {
@@ -69,8 +69,8 @@ impl History {
         (evidence, beside.into_iter().cloned().map(Claim::Decided).collect())
     }
 
-    /// Whether the proofs show that all earlier instances in the next instance's window were decided in this epoch or
-    /// before.
+    /// Whether the stored proofs show that the last `window - 1` deliveries, which may have been in progress together
+    /// with the next instance, were decided in this epoch or before.
     pub(crate) fn is_of(&self, epoch: Epoch, delivered: InstanceId, window: u64) -> bool {
         let beside = delivered.0.min(window.saturating_sub(1));
         self.unbroken(delivered).take_while(|proof| proof.epoch() <= epoch).count() as u64 >= beside

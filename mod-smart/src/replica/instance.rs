@@ -15,7 +15,7 @@ use crate::message::Propose;
 use crate::quorum::{View, Voters};
 use crate::record::Record;
 
-/// One open, or soon to be opened, instance.
+/// A consensus instance that is in progress, or whose messages have arrived early.
 #[derive(Debug, Default)]
 pub(crate) struct Instance {
     rounds: BTreeMap<Epoch, Round>,
@@ -23,7 +23,7 @@ pub(crate) struct Instance {
     decided: Option<Proof>,
 }
 
-/// One epoch of an instance.
+/// The proposal and the votes of an instance under one leader, that is, in one epoch.
 #[derive(Debug, Default)]
 struct Round {
     proposal: Option<Proposal>,
@@ -46,7 +46,7 @@ pub(crate) struct Proposal {
     pub(crate) valid: bool,
 }
 
-/// The effect of counting a vote.
+/// The effect that counting a vote had on a consensus instance.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Progress {
     /// No threshold was reached.
@@ -116,7 +116,7 @@ impl Instance {
         is_new
     }
 
-    /// Adopts a proof that was received instead of being assembled from votes here.
+    /// Marks the instance as decided by a proof that another replica sent, instead of one assembled from votes here.
     pub(crate) fn adopt(&mut self, proof: Proof) {
         self.decided.get_or_insert(proof);
     }
@@ -127,8 +127,7 @@ impl Instance {
         self.rounds.entry(epoch).or_default().certificate = Some(certificate);
     }
 
-    /// The WRITE certificate of the highest epoch before this one, if any. A certificate of this epoch does not hide
-    /// it.
+    /// The WRITE certificate of the highest epoch before `epoch`, if any, even if `epoch` has a certificate too.
     pub(crate) fn highest_certificate_before(&self, epoch: Epoch) -> Option<&WriteCertificate> {
         self.rounds.range(..epoch).rev().find_map(|(_, round)| round.certificate.as_ref())
     }
@@ -145,15 +144,16 @@ impl Instance {
         proposals.flat_map(|proposal| proposal.propose.requests.iter().copied())
     }
 
-    /// Stores the batch that a certificate or a proof of this epoch names. It replaces the leader's proposal for that
-    /// epoch.
+    /// Stores a fetched batch that a WRITE certificate or a decision of this epoch names. The batch replaces the
+    /// leader's proposal for that epoch.
     pub(crate) fn learn_batch(&mut self, propose: Propose) {
         let digest = propose.digest();
         let round = self.rounds.entry(propose.epoch).or_default();
         round.proposal = Some(Proposal { propose, digest, missing: BTreeSet::new(), valid: false });
     }
 
-    /// Drops the rounds before `epoch` on a leader change, except those with a certificate or this replica's WRITE.
+    /// Drops the proposals and votes of the epochs before `epoch` on a leader change, except for epochs with a
+    /// certificate or this replica's WRITE.
     pub(crate) fn leave(&mut self, epoch: Epoch) {
         self.rounds.retain(|at, round| *at >= epoch || round.wrote.is_some() || round.certificate.is_some());
     }
@@ -196,7 +196,8 @@ impl Instance {
         self.rounds.get(&epoch).is_some_and(|round| round.accepted.is_some())
     }
 
-    /// The replicas that voted for this digest in this epoch. They hold the bodies or know a holder.
+    /// The replicas that voted for this digest in this epoch. They hold the batch's request bodies, or know a replica
+    /// that does.
     pub(crate) fn voters(&self, epoch: Epoch, digest: Digest) -> Voters {
         let Some(round) = self.rounds.get(&epoch) else { return Voters::NONE };
         round.writes.voters(digest).iter().chain(round.accepts.voters(digest).iter()).collect()
@@ -208,8 +209,8 @@ impl Instance {
         rounds.flat_map(|round| [round.writes.vote_of(voter), round.accepts.vote_of(voter)]).flatten().collect()
     }
 
-    /// The journal records that restore this instance: own votes, certificates, and the proposals they need or this
-    /// replica made.
+    /// The journal records that restore this instance: this replica's votes, the WRITE certificates, the proposals that
+    /// those refer to, and the proposals that this replica made.
     pub(crate) fn records(&self, instance: InstanceId, leads: impl Fn(Epoch) -> bool) -> Vec<Record> {
         let mut records = Vec::new();
         for (&epoch, round) in &self.rounds {
@@ -224,8 +225,8 @@ impl Instance {
         records
     }
 
-    /// The requests of every proposal that can still be decided: that of this epoch, and the bound or decided batch.
-    /// Other requests from earlier regencies must be proposed again.
+    /// The requests of every proposal that can still be decided: the proposal of this epoch, the batch `bound` that the
+    /// leader change carried over, and the decided batch. Other requests from earlier regencies must be proposed again.
     pub(crate) fn proposed(&self, epoch: Epoch, bound: Option<Digest>) -> impl Iterator<Item = Digest> {
         let decided = self.decided.as_ref().map(Proof::digest);
         self.rounds
@@ -235,18 +236,18 @@ impl Instance {
             .flat_map(|p| p.propose.requests.iter().copied())
     }
 
-    /// The valid proposals of this instance that lack bodies.
+    /// The valid proposals of this instance for which request bodies are still missing.
     pub(crate) fn incomplete(&self) -> impl Iterator<Item = &Proposal> {
         let proposals = self.rounds.values().filter_map(|round| round.proposal.as_ref());
         proposals.filter(|p| p.valid && !p.missing.is_empty())
     }
 
-    /// Every body that a valid proposal of this instance lacks.
+    /// The digests of all request bodies that a valid proposal of this instance still lacks.
     pub(crate) fn missing(&self) -> BTreeSet<Digest> {
         self.incomplete().flat_map(|p| p.missing.iter().copied()).collect()
     }
 
-    /// Records that a body arrived. Returns whether a proposal was waiting for it.
+    /// Records that the request body with this digest arrived. Returns whether a proposal was waiting for it.
     pub(crate) fn supply(&mut self, body: Digest) -> bool {
         let mut found = false;
         for proposal in self.rounds.values_mut().filter_map(|round| round.proposal.as_mut()) {
@@ -262,7 +263,7 @@ fn note_once(said: &mut Option<Digest>, digest: Digest) -> bool {
     is_first
 }
 
-/// The instances from the first undelivered one on.
+/// The state of each undelivered consensus instance that this replica knows of.
 pub(crate) type Instances = BTreeMap<InstanceId, Instance>;
 
 /// The requests of every batch that was proposed in any of these instances.

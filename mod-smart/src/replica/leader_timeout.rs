@@ -28,21 +28,23 @@ use pace::{Measurement, Pace};
 pub enum StopReason {
     /// Requests waited and nothing was delivered, or the regency did not begin.
     Stalled,
-    /// The leader left out offered requests while it ordered others, or evicted clients by making up client names.
+    /// The leader left out requests that members had announced as overdue while it ordered others, or evicted real
+    /// clients from the session table by making up client ids.
     Overtaken,
-    /// Instances took far longer than the votes need.
+    /// The leader's instances took far longer than the voting rounds explain.
     Slow,
     /// `f + 1` other replicas asked to leave the regency, so one of them is correct.
     Joined,
     /// A replica that lost its disk has caught up and can vote again from the next regency on.
     Readmission,
-    /// A SYNC proved that a later regency had begun.
+    /// A SYNC message proved that the group had already changed to a later leader.
     Shown,
     /// The leader handed over to another replica.
     HandedOver,
-    /// The leader restarted and may have forgotten proposals.
+    /// The leader restarted and may have forgotten proposals that it had sent.
     Resigned,
-    /// A quorum heard nothing from the leader of a regency that had not begun, or that leader was non-voting.
+    /// The new leader was skipped before it took over, because a quorum heard nothing from it, or because it was
+    /// non-voting.
     Absent,
 }
 
@@ -62,30 +64,32 @@ impl std::fmt::Display for StopReason {
     }
 }
 
-/// The measurements that determine the leader timeout and the limits on the leader's pace.
+/// The measurements that determine the leader timeout and how long a leader's instances may take on average.
 #[derive(Debug, Default)]
 pub(crate) struct LeaderTimeout {
-    /// When something was last delivered, or the regency was entered.
+    /// When a request was last delivered, or else when the regency was entered. The leader timeout counts from then.
     progress: Time,
     is_started: bool,
     /// Whether something was delivered in this regency.
     has_delivered: bool,
-    /// Regencies entered since a leader last delivered a batch with no offer outstanding. Each but the first doubles
-    /// the timeout, so that a leader eventually has enough time. A regency does not count if this replica reported the
-    /// previous leader as absent.
+    /// How many regencies were entered since a leader last delivered a batch and left no overdue request of this
+    /// replica waiting. Each but the first doubles the timeout, so that a leader eventually has enough time. A regency
+    /// does not count if this replica reported the previous leader as absent.
     failed_regencies: u32,
     /// When this replica saw the WRITE certificates of open instances.
     certified: BTreeMap<InstanceId, Time>,
     /// The average time from a WRITE certificate to the delivery, in nanoseconds.
     accept_time: u64,
-    /// Whether `accept_time` was measured in the current regency.
+    /// Whether the time from a WRITE certificate to the delivery, `accept_time`, was measured in the current regency.
     is_measured: bool,
     reports: BTreeMap<ReplicaId, u64>,
     pace: Pace,
     long_pace: Pace,
-    /// The pace window doubles after each leader that was stopped as slow, until a leader meets the limit.
+    /// How often the number of instances over which a leader's speed is averaged has doubled. It doubles with each
+    /// leader that is found too slow, until a leader meets the limit.
     doublings: u32,
-    /// The measurements of recent regencies: at most one for each replica, from the last regency that it led.
+    /// How fast votes and instances were under recent leaders. There is at most one entry for each replica, from the
+    /// last regency that it led.
     measurements: BTreeMap<Regency, Measurement>,
     absence: Absence,
 }
@@ -103,7 +107,7 @@ impl LeaderTimeout {
         (self.pace, self.long_pace) = (Pace::beginning(now), Pace::beginning(now));
     }
 
-    /// Stops reporting the leader as absent, because its regency has begun.
+    /// Stops reporting the leader as absent, because the leader change to it has completed.
     pub(crate) const fn begun(&mut self) {
         self.absence.is_reporting = false;
     }
@@ -113,13 +117,13 @@ impl LeaderTimeout {
         self.progress = now;
     }
 
-    /// When something was last delivered, or the regency was entered.
+    /// When a request was last delivered, or else when the regency was entered. The leader timeout counts from then.
     pub(crate) const fn progress(&self) -> Time {
         self.progress
     }
 
-    /// Called when this replica has no open offer. Undoes the doubling of the timeout, if the leader has delivered
-    /// anything.
+    /// Called when no overdue request that this replica announced is still waiting. If the leader has delivered
+    /// anything, undoes the doubling of the timeout that failed leader changes caused.
     pub(crate) const fn owes_nothing(&mut self) {
         if self.has_delivered {
             self.failed_regencies = 0;
@@ -130,7 +134,8 @@ impl LeaderTimeout {
         self.certified.entry(instance).or_insert(now);
     }
 
-    /// Measures the accept time of an instance that was decided by votes and delivered.
+    /// Measures the time from the WRITE certificate to the delivery, for an instance that was decided by votes and not
+    /// fetched.
     pub(crate) fn voted(&mut self, now: Time, instance: InstanceId) {
         if let Some(at) = self.certified.remove(&instance) {
             let sample = now.0.saturating_sub(at.0);
@@ -139,7 +144,8 @@ impl LeaderTimeout {
         }
     }
 
-    /// Adds a delivered batch to the leader's pace. `waited_since` is when the leader first had a reason to propose.
+    /// Adds a delivered batch to the leader's average time per instance. `waited_since` is when the leader first had a
+    /// reason to propose.
     fn paced(&mut self, now: Time, waited_since: Time, work: Work) {
         let taken = Duration::from_nanos(now.0.saturating_sub(waited_since.max(self.progress).0));
         self.pace.add(taken, work);
@@ -177,9 +183,10 @@ impl Replica {
         }
     }
 
-    /// Counts a batch that is about to be delivered towards the leader's pace and its share of client names. A leader
-    /// can make up requests at will. So only acknowledged and offered requests count as a reason to propose, and during
-    /// a backlog only acknowledged requests count as work.
+    /// Counts a batch that is about to be delivered towards the leader's average time per instance, and towards its
+    /// limit on unknown client ids. A leader can make up requests at will. So only requests that this replica
+    /// acknowledged or announced as overdue count as a reason to propose, and during a backlog only acknowledged
+    /// requests count as work.
     pub(super) fn measure_leader(&mut self, now: Time, proof: &Proof, batch: &[Sealed<Request>]) {
         if proof.epoch() == self.epoch() && !self.is_bound(proof.instance()) && self.leader() != self.me {
             self.charge_leader(now, batch);
@@ -196,7 +203,8 @@ impl Replica {
         }
     }
 
-    /// How long a request may wait before it is offered. STOP follows after twice as long.
+    /// How long a request may wait before this replica announces it to the others as overdue. After twice as long the
+    /// replica asks for a leader change (STOP).
     pub(super) fn timeout(&self) -> Duration {
         let Limits { request_timeout: floor, request_timeout_max: cap, .. } = self.limits;
         let measured = self.trusted_accept_time().saturating_mul(ACCEPT_TIMES_PER_TIMEOUT);
@@ -207,9 +215,9 @@ impl Replica {
     }
 }
 
-/// The timeout as a multiple of the accept time. A decision takes three message delays, of which the accept time is
-/// one, and a timeout leaves time for several decisions.
+/// The leader timeout as a multiple of the measured time from a WRITE certificate to the delivery. That time is one of
+/// a decision's three message delays, and a timeout leaves time for several decisions.
 const ACCEPT_TIMES_PER_TIMEOUT: u32 = 16;
 
-/// The timeout doubles at most this many times.
+/// The leader timeout doubles with consecutive failed leader changes, at most this many times.
 const TIMEOUT_DOUBLINGS_MAX: u32 = 6;

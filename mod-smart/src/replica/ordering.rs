@@ -17,7 +17,8 @@ use crate::sessions::Sessions;
 
 impl Replica {
     /// The leader proposes for every open instance that has no proposal yet (Alg. 1 lines 6 to 9): the batch that the
-    /// SYNC binds, or pending requests, or an empty batch if a later instance is bound.
+    /// leader change carried over for that instance, or pending requests, or an empty batch to fill a gap below a
+    /// carried-over one.
     pub(super) fn propose(&mut self, now: Time, actions: &mut Vec<Action>) {
         self.pipeline.waits_until = None;
         if self.leader() != self.me || !self.is_voting() || self.has_resigned() || self.awaits_founders() {
@@ -30,7 +31,7 @@ impl Replica {
                 if instance.is_some_and(|instance| instance.batch(proof.digest()).is_some()) {
                     continue;
                 }
-                // A decided batch must be known before a new one follows it, or a request could be proposed twice.
+                // Fetch the decided batch before proposing a later one, or a request could be proposed twice.
                 return self.fetch_missing(now, None, actions);
             }
             if instance.is_some_and(|instance| instance.proposal(epoch).is_some()) {
@@ -90,19 +91,20 @@ impl Replica {
         Some(sessions)
     }
 
-    /// Whether this instance is bound by the SYNC, or was delivered before the regency began.
+    /// Whether the leader has no free choice for this instance: the leader change carried a batch over for it, or it
+    /// was delivered before the regency began.
     pub(super) fn is_bound(&self, id: InstanceId) -> bool {
         id <= self.base() || self.binding(id).digest().is_some()
     }
 
-    /// The requests of the batch that this instance is bound to, if they are known here.
+    /// The requests of the batch that the leader change carried over for this instance, if they are known here.
     fn bound_batch(&self, id: InstanceId) -> Option<Vec<Digest>> {
         let digest = self.binding(id).digest()?;
         Some(self.instances.get(&id)?.batch(digest)?.to_vec())
     }
 
-    /// Proposes a batch that the SYNC binds, unchanged and without validation: the batch was valid when a quorum wrote
-    /// it, and does not expire. Its bodies may still have to be fetched.
+    /// Proposes a batch that the leader change carried over, unchanged and without validation: the batch was valid when
+    /// a quorum cast WRITE for it, and does not expire. Its bodies may still have to be fetched.
     fn propose_bound(&mut self, now: Time, propose: Propose, actions: &mut Vec<Action>) {
         let id = propose.instance;
         actions.push(Action::Persist(Record::Proposed(propose.clone())));
@@ -146,7 +148,8 @@ impl Replica {
         drop_if(is_known, DropReason::Duplicate)
     }
 
-    /// Processes early proposals and certificates after the window has moved or a regency has begun.
+    /// Processes the proposals and WRITE certificates that arrived early, for the instances that are open after a
+    /// delivery or a leader change.
     pub(crate) fn open_next(&mut self, now: Time, actions: &mut Vec<Action>) {
         let epoch = self.epoch();
         for id in (self.delivered.0 + 1..=self.delivered.0 + self.limits.instances_open_max).map(InstanceId) {
@@ -186,8 +189,8 @@ impl Replica {
         Ok(())
     }
 
-    /// Validates the proposal of an open instance. Casts WRITE if the SYNC allows it, the batch is valid and all bodies
-    /// are here.
+    /// Validates the proposal of an open instance. Casts WRITE if the leader change carried no other batch over for the
+    /// instance, the batch is valid and all request bodies are here.
     pub(super) fn examine(&mut self, now: Time, id: InstanceId, actions: &mut Vec<Action>) {
         let epoch = self.epoch();
         let Some(proposal) = self.instances.get(&id).and_then(|instance| instance.proposal(epoch)) else { return };
@@ -214,13 +217,13 @@ impl Replica {
         }
     }
 
-    /// The validity predicate gamma: a batch is not empty, is within its bounds and names no request twice, and none of
-    /// its requests was ordered before or lies outside its client's window. It depends only on the batch and the
-    /// delivered state, not on the local pool or the local limit on a batch's request count. Missing bodies are checked
-    /// when they arrive.
+    /// Whether a proposed batch is valid (the thesis's predicate gamma): a batch is not empty, is within its bounds and
+    /// names no request twice, and none of its requests was ordered before or lies outside its client's window of
+    /// sequence numbers. It depends only on the batch and the delivered state, not on the local pool or the local limit
+    /// on a batch's request count. Missing bodies are checked when they arrive.
     ///
-    /// A batch that the SYNC binds was valid when a quorum wrote it, so it is not checked against the later state. An
-    /// empty batch may fill an instance below a bound one.
+    /// A batch that the leader change carried over was valid when a quorum cast WRITE for it, so it is not checked
+    /// against the later state. An empty batch may fill an instance below such a batch.
     fn is_valid(&self, id: InstanceId, requests: &[Digest]) -> bool {
         if self.is_bound(id) {
             return true;
@@ -254,7 +257,7 @@ impl Replica {
     }
 
     /// Handles the arrival of a request body. Proposals that the body completes are validated again with all their
-    /// bodies, also because another SYNC may have bound the instance meanwhile.
+    /// bodies, also because a later SYNC may meanwhile require another batch for the instance.
     pub(super) fn supply(&mut self, now: Time, digest: Digest, actions: &mut Vec<Action>) {
         let epoch = self.epoch();
         let waiting: Vec<InstanceId> =
@@ -269,10 +272,10 @@ impl Replica {
         self.deliver_ready(now, actions);
     }
 
-    /// An invalid batch proves that the leader is faulty only when all earlier instances are delivered here. Until then
-    /// a client's window may still move, so the batch is validated again after each delivery. The leader is not
-    /// reported either if a later leader decided an instance of the same window, or if it may be bound by a SYNC that
-    /// this replica has not seen.
+    /// Handles an invalid proposal. It proves that the leader is faulty only when all earlier instances are delivered
+    /// here. Until then a client's window of sequence numbers may still move, so the batch is validated again after
+    /// each delivery. The leader is not reported either if a later leader decided one of the instances that were open
+    /// together with this one, or if a SYNC that this replica has not seen may oblige the leader to propose the batch.
     fn reject_invalid(&mut self, id: InstanceId, actions: &mut Vec<Action>) {
         let (epoch, window) = (self.epoch(), self.limits.instances_open_max);
         if id == self.delivered.next()
@@ -309,7 +312,8 @@ impl Replica {
         }
     }
 
-    /// Persists the WRITE certificate and casts ACCEPT. The certificate binds the instance for later regencies.
+    /// Persists the WRITE certificate and casts ACCEPT. The certificate obliges later leaders to propose the same batch
+    /// for the instance.
     fn accept(&mut self, now: Time, id: InstanceId, actions: &mut Vec<Action>) {
         let epoch = self.epoch();
         if !self.is_voting() {

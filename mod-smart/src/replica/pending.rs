@@ -29,23 +29,26 @@ use crate::sessions::{RequestState, Sessions};
 #[derive(Debug, Default)]
 pub(crate) struct Pending {
     bodies: BTreeMap<Digest, Waiting>,
-    /// The waiting requests by arrival time.
+    /// The pending requests by arrival time.
     ages: BTreeSet<(Time, Digest)>,
-    /// The waiting requests by id. Two bodies can share an id until one is ordered.
+    /// The pending requests by id. Two bodies can share an id until one is ordered.
     ids: BTreeSet<(RequestId, Digest)>,
     lanes: BTreeMap<Lane, Queue>,
-    /// The bytes that each sponsor has submitted.
+    /// The pending bytes that each [`Sponsor`] (a member, an organisation or a key) has submitted for its clients.
     sponsored: BTreeMap<Sponsor, usize>,
     /// Counts insertions into the pool and removals from it. Serves as a logical clock.
     changes: u64,
     bytes: usize,
     unpromised_bytes: usize,
-    /// The bytes that were pending at start. The journal does not record which of them were promised.
+    /// The bytes that were pending after the journal was replayed. The journal does not record which of them were
+    /// acknowledged, so the pool's bound is raised to hold them all.
     recovered_bytes: usize,
-    /// Where the next batch, and the next offer, begins its round of the lanes.
+    /// Where the round-robin over the pool's queues begins for the next batch, and for the next announcement of overdue
+    /// requests.
     batch_cursor: Cursor,
     offer_cursor: Cursor,
-    /// How many checkpoint marks have been read from the journal or written to it.
+    /// How many `Record::Mark` records, one for each checkpoint interval, have been read from the journal or written to
+    /// it.
     marks: u64,
     /// The bodies of ordered requests that an open instance may still name.
     pub(crate) ordered: OrderedBodies,
@@ -55,10 +58,11 @@ pub(crate) struct Pending {
     /// resubmitted it under its own id.
     promised: BTreeMap<Bytes, Sealed<Request>>,
     orphan_bytes: usize,
-    /// The orphans that the host has not taken yet.
+    /// The bodies of the acknowledged requests whose client session ended, and that the host has not yet taken to
+    /// resubmit.
     orphans: BTreeSet<Bytes>,
-    /// Requests with implausibly high session numbers. This replica never proposes them, but keeps them for batches
-    /// from replicas of a release that accepts any number.
+    /// Requests whose client session numbers are implausibly high. This replica never proposes them. It keeps them
+    /// because a leader of an older release, which accepts any number, may put them into a batch.
     implausible: BTreeMap<Digest, Sealed<Request>>,
     implausible_bytes: usize,
 }
@@ -68,11 +72,12 @@ struct Waiting {
     request: Sealed<Request>,
     since: Time,
     lane: Lane,
-    /// The sponsor that is charged with the request's bytes.
+    /// The member, organisation or key whose share of the pool the request's bytes count against.
     sponsor: Option<Sponsor>,
-    /// The request's position in its lane.
+    /// The request's position in its queue of the pool.
     place: Place,
-    /// How many checkpoint marks precede the request's newest record in the journal.
+    /// How many `Record::Mark` records precede the request's newest record in the journal. Tells when the request must
+    /// be journalled again to survive truncation.
     marks: u64,
 }
 
@@ -80,57 +85,62 @@ struct Waiting {
 /// ids cost nothing, so a request that a member forwards is in that member's lane, whichever client it names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Lane {
-    /// The request was acknowledged to this client.
+    /// The queue of this client, for the requests that this replica has acknowledged to it.
     Client(Client),
-    /// This member forwarded the request.
+    /// The queue of this member, for the requests that it has forwarded.
     Member(ReplicaId),
-    /// The request was fetched because a batch names it.
+    /// The queue for requests that were fetched because a proposed batch names them.
     Proposed,
 }
 
-/// The sort key within a lane: session and sequence number in a client's lane, order of arrival in any other.
+/// The sort key within a queue of the pool: session and sequence number in a client's queue, order of arrival in any
+/// other.
 type Place = (u64, u64);
 
-/// The requests of one lane.
+/// The pending requests of one [`Lane`]: those of one client, those that one member forwarded, or those fetched for
+/// batches.
 #[derive(Debug, Default)]
 struct Queue {
     requests: BTreeSet<(Place, Digest)>,
     bytes: usize,
-    /// In a member's lane, how many requests wait under each client id.
+    /// In the queue of requests that a member forwarded: how many wait under each client id.
     names: BTreeMap<Client, usize>,
-    /// In a client's lane, all sponsors that have submitted to the lane, except shared keys. So a sponsor that replays
-    /// another's requests cannot take that sponsor's turns away.
+    /// In a client's queue: every [`Sponsor`] through which requests came, except keys that many clients share. The
+    /// queue gets a turn in a batch through any of them, so a sponsor that replays another's requests cannot take that
+    /// sponsor's turns away.
     sponsors: BTreeSet<Sponsor>,
-    /// The value of `Pending::changes` when the lane was opened, or when a request last left it.
+    /// The pool's logical clock (`Pending::changes`) when this queue was opened, or when a request last left it. The
+    /// queues that were served longest ago go first.
     served: u64,
-    /// In a member's lane, that member's last offer, in order. The offered requests may wait in any lane, or may not
-    /// have arrived yet.
+    /// In a member's queue: the overdue requests that the member last announced, in order. They may wait in any queue
+    /// of the pool, or may not have arrived yet.
     offer: Vec<(RequestId, Digest)>,
 }
 
-/// Why a request enters the pool.
+/// Why a request enters the pool, which determines the byte limits that apply to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Admission {
-    /// A client submits the request. The client's share, the sponsor's share and the total bound apply.
+    /// A client submits the request. The byte limits for that client, for its [`Sponsor`] and for the whole pool apply.
     Asked(Option<Sponsor>),
-    /// A member sends the request unasked. The member's share and the total bound apply.
+    /// A member sends the request unasked. The byte limits for that member and for the whole pool apply.
     Brought(ReplicaId),
-    /// A member has offered the request. The leader must order it, so the member gets twice its share, and may use the
-    /// reserve.
+    /// A member has announced the request as overdue. The leader must order it, so the member's byte limit is doubled,
+    /// and the request may use the part of the pool that is reserved for fetched bodies.
     Offered(ReplicaId),
-    /// A batch needs the request. Only the total bound applies, including the reserve.
+    /// A proposed batch needs the request. Only the limit of the whole pool applies, including the part reserved for
+    /// fetched bodies.
     Needed,
     /// The next batch to be delivered needs the request. No bound applies, because only a delivery can free space.
     NeededNext,
 }
 
 impl Pending {
-    /// An empty pool for this window of open instances.
+    /// An empty pool for a replica that runs up to `instances_open_max` instances at once.
     pub(crate) fn new(me: ReplicaId, instances_open_max: u64) -> Self {
         Self { me, ordered: OrderedBodies::new(instances_open_max, InstanceId(0)), ..Self::default() }
     }
 
-    /// Admits a request. `Ok(true)` means that it is new and must be made durable.
+    /// Adds a request to the pool. `Ok(true)` means that it is new and must be made durable.
     ///
     /// # Errors
     /// The answer that rejects the request.
@@ -159,8 +169,9 @@ impl Pending {
         if self.bodies.contains_key(&digest) {
             return Ok(false);
         }
-        // An orphan's space is already counted. Only this replica's resubmission releases it: another client may be
-        // faulty, or be evicted too.
+        // This replica may be resubmitting an acknowledged request whose session ended. The space of that request is
+        // already counted. Only this replica's resubmission releases the kept copy: another client may be faulty, or be
+        // evicted too.
         let is_kept = id.client == Client::Replica(self.me) && self.promised.contains_key(&request.value().body);
         let lane = match admission {
             Admission::Brought(member) | Admission::Offered(member) if !is_kept => Lane::Member(member),
@@ -177,14 +188,15 @@ impl Pending {
         Ok(true)
     }
 
-    /// How many distinct client ids a member's lane would hold if `name` were added.
+    /// How many distinct client ids the pending requests that `member` forwarded would have, with one more request of
+    /// client `name`.
     pub(crate) fn names_with(&self, member: ReplicaId, name: Client) -> usize {
         let names = self.lanes.get(&Lane::Member(member)).map(|queue| &queue.names);
         names.map_or(1, |names| names.len() + usize::from(!names.contains_key(&name)))
     }
 
-    /// Marks a request that its client has submitted as acknowledged, if the shares allow it. Returns whether the
-    /// request is acknowledged.
+    /// Marks a request that its client has submitted as acknowledged, if the byte limits of the client and of its
+    /// sponsor allow it. Returns whether the request is acknowledged.
     pub(crate) fn promise_submitted(&mut self, digest: Digest, sponsor: Option<Sponsor>, limits: &Limits) -> bool {
         let Some(Waiting { request, lane, .. }) = self.bodies.get(&digest) else { return true };
         let own_lane = Lane::Client(request.value().id.client);
@@ -194,13 +206,14 @@ impl Pending {
             }
             self.note_promise(digest, sponsor);
         }
-        // A shared key is not limited to a few turns: its many correct callers would starve, with no leader to blame.
+        // Record the sponsor, whose clients get only a few turns in a batch. A shared key is exempt: its many correct
+        // callers would starve, with no leader to blame.
         self.lanes.entry(own_lane).and_modify(|queue| queue.sponsors.extend(sponsor.filter(|it| !it.is_key)));
         true
     }
 
-    /// Marks a refetched request as acknowledged after a disk loss, if the total bound allows it. Returns whether the
-    /// request is acknowledged.
+    /// Marks a request that was fetched again after a disk loss as acknowledged, if the pool has room. Returns whether
+    /// the request is acknowledged.
     pub(crate) fn promise(&mut self, digest: Digest, limits: &Limits) -> bool {
         let Some(size) = self.bodies.get(&digest).map(|waiting| cost(&waiting.request)) else { return true };
         if size <= self.promisable(limits) {
@@ -209,8 +222,8 @@ impl Pending {
         self.is_promised(digest)
     }
 
-    /// How many more bytes of requests may be acknowledged. The reserve is excluded: only requests that a batch needs
-    /// may use it.
+    /// How many more bytes of requests may be acknowledged. `fetched_bytes_reserve` is excluded, because only requests
+    /// that a batch needs may use that part of the pool.
     const fn promisable(&self, limits: &Limits) -> usize {
         let promised = self.bytes - self.unpromised_bytes + self.orphan_bytes;
         limits.pending_bytes_max.saturating_sub(promised + limits.fetched_bytes_reserve)
@@ -235,7 +248,7 @@ impl Pending {
     }
 
     /// Drops unacknowledged requests that no open instance names. Otherwise bodies of undecided batches would use up
-    /// the reserve, and no other batch could be completed.
+    /// the space reserved for fetched bodies, and no other batch could be completed.
     pub(crate) fn make_space(&mut self, named: &BTreeSet<Digest>) {
         let unpromised = self.lanes.iter().filter(|(lane, _)| !lane.is_promised());
         let unpromised = unpromised.flat_map(|(_, queue)| &queue.requests).map(|(_, digest)| *digest);
@@ -244,7 +257,7 @@ impl Pending {
         }
     }
 
-    /// A request by its digest.
+    /// The request with this digest, whether it is pending or only kept because a batch may name it.
     pub(crate) fn body(&self, digest: Digest) -> Option<&Sealed<Request>> {
         let waiting = self.bodies.get(&digest).map(|waiting| &waiting.request);
         waiting.or_else(|| self.ordered.get(digest)).or_else(|| self.implausible.get(&digest))
@@ -316,7 +329,7 @@ impl Pending {
         Some(waiting)
     }
 
-    /// Drops the bodies with implausible session numbers, except those that a batch names.
+    /// Drops the requests with implausibly high client session numbers, except those that a batch names.
     pub(crate) fn forget_implausible(&mut self, named: impl FnOnce() -> BTreeSet<Digest>) {
         if self.implausible.is_empty() {
             return;
@@ -339,7 +352,7 @@ impl Pending {
         Ok(true)
     }
 
-    /// Adds a request to the pool and assigns its position in its lane.
+    /// Adds a request to the pool and assigns its position in its queue.
     fn insert(&mut self, mut waiting: Waiting) {
         let (id, digest, size) = (waiting.request.value().id, waiting.request.digest(), cost(&waiting.request));
         self.changes += 1;
@@ -375,14 +388,15 @@ impl Pending {
         let free =
             limits.pending_bytes_max.saturating_sub(self.bytes + self.orphan_bytes + limits.fetched_bytes_reserve);
         let fits_with_reserve = self.bytes + size <= self.bytes_max(limits);
-        // A member's share is the cost of the largest batch. A single request may be larger, so the share is checked
-        // without the new request.
+        // A member may fill as much of the pool as the largest batch does. A single request may be larger, so that
+        // limit is checked without the new request.
         let of_member = limits.batch_bytes_max.saturating_add(BATCH_REQUESTS_MAX * REQUEST_COST);
         match admission {
             Admission::NeededNext => true,
             Admission::Needed => fits_with_reserve,
             Admission::Offered(_) => of_lane / 2 < of_member && fits_with_reserve,
-            // No lane outgrows the free space, so a few greedy ones leave capacity for all others.
+            // No queue may grow larger than the pool's free space, so a few greedy senders leave capacity for all
+            // others.
             Admission::Brought(_) => of_lane < of_member && of_lane + size <= free,
             Admission::Asked(sponsor) => self.is_within_shares(lane, sponsor, size, free, limits),
         }
@@ -418,7 +432,7 @@ fn subtract<K: Ord>(counts: &mut BTreeMap<K, usize>, key: K, amount: usize) {
     }
 }
 
-/// What a request counts against its lane's share and the total bound.
+/// The bytes that a request counts against the pool's limits: its size plus a fixed overhead.
 fn cost(request: &Sealed<Request>) -> usize {
     request.bytes().len() + REQUEST_COST
 }

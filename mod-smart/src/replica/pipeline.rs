@@ -1,9 +1,10 @@
 //! Pipelining: when a leader proposes another instance while earlier ones are open.
 //!
-//! A window lets decisions overlap, which helps when latency is high. When it is low, many small instances cost votes
-//! and disk syncs that one larger batch would save. So proposals are spread over the decision time: with a window of
-//! `alpha`, one `alpha`-th of it apart. The minimum pause is negligible across continents and significant in one data
-//! centre. A full batch is proposed at once. The leader measures the decision time on its own recent proposals.
+//! A window of several open instances lets decisions overlap, which helps when latency is high. When latency is low,
+//! many small instances cost votes and disk syncs that one larger batch would save. So proposals are spread over the
+//! decision time: with a window of `alpha`, one `alpha`-th of it apart. The minimum pause is negligible across
+//! continents and significant in one data centre. A full batch is proposed at once. The leader measures the decision
+//! time on its own recent proposals.
 //!
 //! Three times the last round of votes would be a worse estimate: with weights, a leader can get the ACCEPTs together
 //! with the last WRITE, so that round takes no time there.
@@ -45,7 +46,7 @@ impl Pipeline {
 }
 
 impl Replica {
-    /// Records the time of a new proposal. Batches that a SYNC binds are not measured.
+    /// Records the time of a new proposal. Batches that a leader change carried over are not measured.
     pub(super) fn on_proposed(&mut self, now: Time, id: InstanceId) {
         self.pipeline.proposed.insert(id, now);
         self.pipeline.last = now;

@@ -2,9 +2,10 @@
 //!
 //! `f + 1` replicas acknowledge a request, so after one disk loss a single correct holder may be left. A readmitted
 //! replica counts as correct again, and the next disk may be lost at that moment. So it must hold the request by then,
-//! or the last copy is gone. Once it has caught up, a non-voting replica probes all others again. Each offers its
-//! pending requests, round-robin over the clients and oldest first, and replies. The replica fetches what it lacks. The
-//! leader orders its requests in the same way, so a request with few holders soon reaches the front.
+//! or the last copy is gone. Once it has caught up, a non-voting replica probes all others again. Each *offers* (sends
+//! the digests of) its pending requests, round-robin over the clients and oldest first, and replies. The replica
+//! fetches what it lacks. The leader orders its requests in the same way, so a request with few holders soon reaches
+//! the front.
 //!
 //! A peer that does not reply, or offers requests that it does not have, is waited for up to the longest timeout.
 
@@ -18,46 +19,50 @@ use crate::message::{Message, Status};
 use crate::quorum::Voters;
 use crate::sessions::RequestState;
 
-/// The refetching of this replica's acknowledged requests, and its offers to other replicas.
+/// Refetches the requests that this replica may have acknowledged before it lost its disk, and tracks the lists of
+/// pending requests that it sends to other such replicas.
 #[derive(Debug, Default)]
 pub(super) struct Promises {
     progress: Progress,
-    /// The replicas whose last STATUS was non-voting.
+    /// The replicas whose last STATUS said that they are non-voting after a disk loss.
     non_voting: BTreeSet<ReplicaId>,
-    /// When this replica last offered its pending requests to each readmitted replica.
+    /// When this replica last sent the list of its pending requests to each replica that was readmitted after a disk
+    /// loss.
     offered: BTreeMap<ReplicaId, Time>,
-    /// How many consecutive probes of each replica were answered without an offer.
+    /// For each replica that lost its disk: how many of its probes in a row were answered without the list of pending
+    /// requests.
     deferred_offers: BTreeMap<ReplicaId, u8>,
 }
 
 /// How far a non-voting replica is with refetching the requests that it may have acknowledged.
 #[derive(Debug, Default)]
 enum Progress {
-    /// Other conditions of the readmission are not met yet.
+    /// The refetching has not begun, because the replica has not yet caught up far enough to be readmitted.
     #[default]
     NotBegun,
     Refetching(Refetching),
-    /// The replica holds the requests again, or has waited long enough.
+    /// The replica holds the requests again that it may have acknowledged before its disk loss, or has waited long
+    /// enough for them.
     Done,
 }
 
 #[derive(Debug)]
 struct Refetching {
     since: Time,
-    /// The replicas that have answered the probe since the refetching began.
+    /// The replicas that have answered this replica's probe since it began to refetch its acknowledged requests.
     answered: Voters,
-    /// How many missing requests each replica has offered since the refetching began.
+    /// For each replica: how many requests that are missing here it has listed as pending, since the refetching began.
     offers: BTreeMap<ReplicaId, usize>,
     lacking: BTreeMap<Digest, Lacking>,
 }
 
 #[derive(Debug)]
 struct Lacking {
-    /// The ids under which the missing request was offered. An id cannot be verified without the body, so one stale id
-    /// must not remove the entry.
+    /// The ids under which the missing request was listed by other replicas. An id cannot be verified without the body,
+    /// so one stale id must not remove the entry.
     ids: BTreeSet<RequestId>,
     holders: Voters,
-    /// The holder that was asked last.
+    /// The replica that was last asked for the missing request.
     asked: ReplicaId,
 }
 
@@ -72,12 +77,14 @@ impl Refetching {
             && self.offers.keys().all(|replica| self.answered.contains(*replica))
     }
 
-    /// Records the missing requests of an offer. Returns those that have not been requested yet.
+    /// Records the missing requests that `sender` has listed as pending. Returns those that no replica has been asked
+    /// for yet.
     fn note(&mut self, sender: ReplicaId, offer: Vec<(RequestId, Digest)>) -> Vec<Digest> {
         let noted = self.offers.entry(sender).or_default();
         let mut unasked = Vec::new();
         for (id, digest) in offer {
-            // A lost reply causes another offer, but a correct replica repeats it only a few times.
+            // Bound what one sender can make this replica record. A lost probe reply causes another list of requests,
+            // but a correct replica repeats its list only a few times.
             if *noted == OFFERS_MAX * BATCH_REQUESTS_MAX {
                 break;
             }
@@ -112,22 +119,23 @@ impl Promises {
         }
     }
 
-    /// Whether the offer or the reply of this replica is still awaited.
+    /// Whether `replica` has yet to send its list of pending requests, or its reply to the probe, while this replica
+    /// refetches what it lost with its disk.
     pub(super) fn awaits(&self, replica: ReplicaId) -> bool {
         matches!(&self.progress, Progress::Refetching(refetching) if !refetching.has_offered_and_replied(replica))
     }
 
-    /// Ends the refetching, because this replica was readmitted.
+    /// Stops refetching the requests lost with the disk, because this replica votes again.
     pub(super) fn end(&mut self) {
         self.progress = Progress::Done;
     }
 
-    /// Whether this request is being refetched.
+    /// Whether this request is among those being fetched again after a disk loss.
     pub(super) fn lacks(&self, digest: Digest) -> bool {
         matches!(&self.progress, Progress::Refetching(refetching) if refetching.lacking.contains_key(&digest))
     }
 
-    /// Records the arrival of a request. Returns whether the request was being refetched.
+    /// Records the arrival of a request. Returns whether the request was being fetched again after a disk loss.
     pub(super) fn regain(&mut self, digest: Digest) -> bool {
         self.refetching().is_some_and(|refetching| refetching.lacking.remove(&digest).is_some())
     }
@@ -157,10 +165,11 @@ impl Replica {
         is_done
     }
 
-    /// Offers the pending requests to a non-voting replica. An empty offer is sent too, because the replica waits for
-    /// it.
+    /// Sends the digests of the pending requests to a replica that lost its disk. An empty list is sent too, because
+    /// that replica waits for it.
     pub(super) fn offer_promised(&mut self, now: Time, to: ReplicaId, actions: &mut Vec<Action>) {
-        // An orphan can be offered only after this replica has resubmitted it. The peer will probe again.
+        // A request whose client session ended can be listed only after this replica has resubmitted it. So send no
+        // list yet; the peer will probe again.
         let deferred_offers = self.promises.deferred_offers.entry(to).or_default();
         if *deferred_offers < DEFERRED_OFFERS_MAX && (self.ended_at.is_some() || self.pending.has_orphans()) {
             *deferred_offers += 1;
@@ -175,12 +184,14 @@ impl Replica {
         }
     }
 
-    /// Fetches the offered requests that are neither pending nor ordered.
+    /// Handles a member's list of its overdue or pending requests. Fetches those that are neither pending nor ordered
+    /// here.
     pub(super) fn on_offer(&mut self, sender: ReplicaId, offer: &[(RequestId, Digest)], actions: &mut Vec<Action>) {
         self.pending.note_offer(sender, offer, &self.limits);
         let lacking: Vec<_> = offer.iter().filter(|(id, digest)| self.is_lacking(*id, *digest)).copied().collect();
         if self.promises.refetching().is_some() {
-            // Offered requests that are already in the pool count as acknowledged from now on.
+            // This replica may have acknowledged the listed requests before its disk loss, so treat those in the pool
+            // as acknowledged.
             for (_, digest) in offer {
                 self.pending.promise(*digest, &self.limits);
             }
@@ -198,14 +209,16 @@ impl Replica {
         is_open && self.pending.body(digest).is_none()
     }
 
-    /// Asks `from`, which has just sent missing bodies, for the rest. They may not have fitted into one message.
+    /// Asks `from`, which has just sent some of the requests lost with this replica's disk, for the rest. They may not
+    /// have fitted into one message.
     pub(super) fn fetch_rest(&mut self, from: ReplicaId, actions: &mut Vec<Action>) {
         if let Some(refetching) = self.promises.refetching() {
             fetch(from, refetching.asked_of(from), actions);
         }
     }
 
-    /// Asks again for offered bodies that did not arrive, each from another holder if there is one.
+    /// Asks again for the requests lost with this replica's disk that have not arrived, each from another holder if
+    /// there is one.
     pub(super) fn fetch_promised(&mut self, actions: &mut Vec<Action>) {
         let Some(refetching) = self.promises.refetching() else { return };
         let mut lacking = std::mem::take(&mut refetching.lacking);
@@ -221,8 +234,8 @@ impl Replica {
         }
     }
 
-    /// Offers the pending requests to a replica that was just readmitted. A replica of an earlier release does not ask
-    /// for them itself.
+    /// Sends the digests of the pending requests to a replica that has just begun to vote again after a disk loss. A
+    /// replica of an earlier release does not ask for them itself.
     pub(super) fn offer_to_readmitted(
         &mut self,
         now: Time,
@@ -243,7 +256,8 @@ impl Replica {
         if !self.pending.is_empty() {
             send(sender, Message::Offer(self.pending.foremost(BATCH_REQUESTS_MAX)), actions);
         }
-        // A leader gives priority to a member's latest offer, so the offer of overdue requests must be sent last.
+        // A leader gives priority to the last list of requests that a member sent, so send the list of overdue requests
+        // again.
         self.repeat_offer(Recipients::One(sender), actions);
     }
 }
@@ -254,11 +268,12 @@ fn fetch(from: ReplicaId, digests: Vec<Digest>, actions: &mut Vec<Action>) {
     }
 }
 
-/// Most consecutive probes of one replica whose offer is deferred because of orphans. A client can end sessions
-/// continuously, and must not block the offer of all other requests.
+/// How many probes in a row of a replica with a lost disk may go without the list of pending requests, while requests
+/// of ended sessions await resubmission. A client can end sessions continuously, and must not keep all other requests
+/// from being listed.
 const DEFERRED_OFFERS_MAX: u8 = 2;
 
-/// Most offers of one replica that are recorded while its reply is missing.
+/// How many full lists of pending requests are recorded from one replica, while its reply to the probe is missing.
 const OFFERS_MAX: usize = 4;
 
 #[cfg(test)]

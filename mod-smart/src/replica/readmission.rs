@@ -2,9 +2,9 @@
 //!
 //! The replica probes all others for their progress. Two quorums, each including the replica itself, give two bounds.
 //!
-//! *The last instance it can have voted in:* a vote for instance `i` implies that the voter had delivered `i - alpha`.
-//! A quorum accepted that instance, and each of its members had delivered `alpha` less. So the highest delivery in a
-//! quorum of replies, plus twice `alpha`, is at or beyond every vote.
+//! *The last instance it can have voted in:* with `alpha` instances open at once, a vote for instance `i` implies that
+//! the voter had delivered `i - alpha`. A quorum accepted that instance, and each of its members had delivered `alpha`
+//! less. So the highest delivery in a quorum of replies, plus twice `alpha`, is at or beyond every vote.
 //!
 //! *The last regency it can have entered:* entering a regency needs a quorum that asked for it, and a correct member of
 //! that quorum never reports less afterwards. So the highest regency in a quorum of replies is no lower.
@@ -38,7 +38,8 @@ use crate::message::{Message, ProbeReply, Status};
 use crate::quorum::{View, Voters};
 use crate::record::{Record, Silence, Until};
 
-/// What a host knows about the beginning of a group, apart from its journal.
+/// What the host knows, from outside the replica's journal, about whether the group is new. Keeps a group whose
+/// journals are lost from starting over.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Founding {
     /// The host knows nothing, so the replica relies on the other members' replies.
@@ -46,65 +47,70 @@ pub enum Founding {
     Unknown,
     /// The group has made a decision.
     Past,
-    /// These members are founding the group now. If the [view allows that](View::may_be_founded_by), they do not wait
-    /// for the other members.
+    /// These members are starting the new group now. If the [view allows that](View::may_be_founded_by), they do not
+    /// wait for the other members.
     By(Voters),
 }
 
 /// The readmission state of this replica, and its part in the readmission of others.
 #[derive(Debug, Default)]
 pub(crate) struct Readmission {
-    /// `None` while this replica may vote.
+    /// The progress towards voting again after a start with an empty disk. `None` while this replica may vote.
     silent: Option<Silent>,
     /// For each non-voting replica, the last leader change that this replica asked for on its behalf.
     granted: BTreeMap<ReplicaId, Grant>,
     /// The replicas that, since this replica started, have sent a message that they must remember, such as a vote.
     seen_voting: Voters,
-    /// The replicas that reported being voters while no checkpoint was stable. Only a founder of the group does that,
-    /// because a readmission needs a stable checkpoint.
+    /// The replicas that reported being voters while no checkpoint was stable. Only a member that has voted since the
+    /// group began does that, because a readmission needs a stable checkpoint.
     seen_founding: Voters,
-    /// Whether this replica has run before, so that `seen_voting` may be incomplete.
+    /// Whether this replica has run before. If so, it may have forgotten members that it saw voting (`seen_voting`).
     has_past: bool,
-    /// The nonce of each replica's last answered probe.
+    /// For each replica that started with an empty disk: the nonce of its last probe that this replica answered.
     answered: BTreeMap<ReplicaId, u64>,
     /// The replicas that probed with two nonces: they lost their disk in between, and may have voted.
     lost_disk: Voters,
     /// Whether this replica was voting before its last restart, and its journal lacks the probes that it answered. The
-    /// group had begun by then.
+    /// group had begun by then, so any member that probes has lost its disk.
     voted_before_restart: bool,
-    /// Whether this replica's journal holds every probe that it answered while the group was new.
+    /// Whether this replica's journal holds every probe that it answered while the group was new. If so, it can tell a
+    /// new member from one that lost its disk even after a restart.
     remembers_probes: bool,
-    /// Whether this replica has ever been non-voting, so that other members may still be.
+    /// Whether this replica has ever been non-voting, as every member of a new group is at first. If so, other members
+    /// may still be.
     was_silent: bool,
     founding: Founding,
-    /// Whether this replica began to vote before any peer had shown it a decision.
+    /// Whether this replica began to vote before any peer had shown it a decision, which makes it a founder of the
+    /// group.
     pub(super) is_founder: bool,
 }
 
-/// A regency change that this replica asked for on behalf of a non-voting one.
+/// A leader change that this replica asked for on behalf of a replica that lost its disk, and needs a new regency to
+/// vote again.
 #[derive(Clone, Copy, Debug)]
 struct Grant {
     at: Time,
-    /// Whether no checkpoint was stable at the time of the grant. A replica that may have voted waits for a stable
-    /// checkpoint, so such a grant was for a member of a new group.
+    /// Whether no checkpoint was stable when this replica asked for the leader change. A replica that lost its disk
+    /// waits for a stable checkpoint, so the change was then for a late member of a new group.
     is_founding: bool,
-    /// The highest regency that this replica had asked for before the grant. Its probe replies report that regency, so
-    /// it keeps granting leader changes until the group is past it.
+    /// The highest regency that this replica had asked for before this leader change. Its probe replies report that
+    /// regency, and the non-voting replica must get beyond it. So this replica keeps asking for leader changes until
+    /// the group is past it.
     through: Regency,
 }
 
-/// The state of a non-voting replica.
+/// The state of a replica that started with an empty disk, and may not vote yet.
 #[derive(Debug)]
 struct Silent {
     silence: Silence,
-    /// The readmission bounds from before the last restart, which are still valid.
+    /// The instance and regency to pass before voting again, as computed before the last restart. They are still valid.
     known: Option<Until>,
     answers: BTreeMap<ReplicaId, Answered>,
     /// When to probe the replicas that have not replied.
     due: Time,
 }
 
-/// An answer to the current probe.
+/// A peer's reply to the probe with which this replica, starting with an empty disk, asked for the group's progress.
 #[derive(Clone, Copy, Debug)]
 struct Answered {
     is_pristine: bool,
@@ -149,7 +155,8 @@ impl Readmission {
         }
     }
 
-    /// Records an answered probe. Returns whether its nonce is new for this sender.
+    /// Records that this replica answered the probe of a replica with an empty disk. Returns whether its nonce is new
+    /// for this sender.
     fn answer(&mut self, sender: ReplicaId, nonce: u64) -> bool {
         let earlier = self.answered.insert(sender, nonce);
         if earlier.is_some_and(|earlier| earlier != nonce) {
@@ -164,7 +171,8 @@ impl Readmission {
         self.voted_before_restart || self.lost_disk.contains(sender)
     }
 
-    /// Cancels the grants whose STOP, sent at `since`, expired without effect. Their replicas may then ask again.
+    /// Forgets the leader changes that this replica asked for at `since` on behalf of non-voting replicas, because its
+    /// STOP expired without effect. Those replicas may then ask again.
     pub(super) fn take_back_grants(&mut self, since: Option<Time>) {
         self.granted.retain(|_, grant| Some(grant.at) != since);
     }
@@ -180,11 +188,11 @@ impl Readmission {
 }
 
 impl Silent {
-    /// The readmission bounds that follow from the probe replies. A group with `f = 0` may never yield any, because it
-    /// has lost too much.
+    /// The instance and regency that this replica must pass before it votes again, computed from the replies to its
+    /// probe. A group with `f = 0` may never yield them, because it cannot tolerate a lost disk.
     fn until(&self, me: ReplicaId, founding: Founding, view: &View, window: u64, voting: Voters) -> Option<Until> {
-        // If one peer has a decision and others know nothing, that decision may be all that is left of a group, which
-        // must not be founded again. But once a peer that knew nothing votes as a founder, the decision is among the
+        // If one peer has a decision and others know nothing, that decision may be all that is left of an old group,
+        // which must not start over. But once a peer that knew nothing has begun to vote, the decision is among the
         // first of a new group.
         let is_being_founded = self.answers.iter().any(|(id, answer)| answer.is_pristine && voting.contains(*id));
         let has_begun = founding == Founding::Past || self.has_seen_decision() && !is_being_founded;
@@ -253,23 +261,25 @@ impl Replica {
         self.readmission.is_founder
     }
 
-    /// Reports this replica's progress to a replica that lost its disk.
+    /// Answers a probe: reports this replica's progress to a replica that started with an empty disk.
     pub(super) fn on_probe(&mut self, now: Time, sender: ReplicaId, nonce: u64, actions: &mut Vec<Action>) -> Handled {
         let probes = &mut self.peers.entry(sender).or_default().probes;
         drop_if(sender == self.me, DropReason::OwnMessage)?;
         drop_if(!probes.take_one(now, self.limits.fetch_interval, PROBES_ANSWERED_MAX), DropReason::RateLimited)?;
-        // The sender has forgotten its STOP, so the STOP no longer counts.
+        // The sender has lost its disk and forgotten any request for a leader change (STOP), so stop counting that
+        // request.
         self.regencies.forget_stop(sender);
         let is_new = self.readmission.answer(sender, nonce);
-        // Once a checkpoint is stable, no reply depends on this record. A delivery is not enough to skip the record,
-        // because a power loss may erase the delivery's own record.
+        // In crash-only mode, journal the probe, to tell after a restart whether the sender is new. Once a checkpoint
+        // is stable, no reply depends on this record. A delivery is not enough to skip the record, because a power loss
+        // may erase the delivery's own record.
         if is_new && !self.view.has_writes() && self.checkpoints.stable_instance().0 == 0 {
             actions.push(Action::Persist(Record::Answered(sender, nonce)));
         }
         let has_lost_disk = self.readmission.has_lost_disk(sender);
-        // Every replica that has voted has probed before, so the journalled probes make up for the senders that a
-        // restart forgets. Replicas that began as voters never probed, but such replicas also vouch for nobody: see
-        // `voted_before_restart`.
+        // This replica may call the sender new only if it remembers who has voted. A restart forgets that, but every
+        // replica that has voted has probed before, so the journalled probes make up for it. Replicas that began as
+        // voters never probed, but such replicas also call nobody new: see `voted_before_restart`.
         let knows_its_past = !self.readmission.has_past || self.readmission.remembers_probes && self.delivered.0 == 0;
         let has_forgotten = self.readmission.founding == Founding::Past && self.delivered.0 == 0;
         let reply = ProbeReply {
@@ -283,7 +293,7 @@ impl Replica {
             delivered: self.history.last(self.delivered),
             wants: self.regencies.highest_asked(),
         };
-        // The offer goes first, so that the sender has it when the reply arrives.
+        // Send the list of pending requests first, so that the probing replica has the list when the reply arrives.
         self.offer_promised(now, sender, actions);
         send(sender, Message::ProbeReply(reply), actions);
         Ok(())
@@ -300,9 +310,9 @@ impl Replica {
         !self.view.is_all_correct(voting)
     }
 
-    /// Whether this replica has neither delivered nor voted. Other replicas' votes do not matter: an ACCEPT that the
-    /// prober may have forgotten needs a WRITE quorum, whose correct members have journalled their votes. Crash-only
-    /// mode has no such quorum, so there the replica must not have seen any instance at all.
+    /// Whether this replica has neither delivered nor voted. Other replicas' votes do not matter: an ACCEPT that a
+    /// replica with a lost disk may have forgotten needs a WRITE quorum, whose correct members have journalled their
+    /// votes. Crash-only mode has no such quorum, so there the replica must not have seen any instance at all.
     fn is_pristine(&self) -> bool {
         let is_untouched = match self.view.has_writes() {
             true => !self.instances.values().any(Instance::has_voted),
@@ -321,7 +331,7 @@ impl Replica {
             wants: reply.wants,
         };
         self.promises.note_answer(sender);
-        // The first reply counts, because a later one reports no less.
+        // Keep each peer's first reply. A later one can only report more progress, which would delay the readmission.
         silent.answers.entry(sender).or_insert(answered);
         Ok(())
     }
@@ -335,7 +345,8 @@ impl Replica {
         }
     }
 
-    /// Probes a peer as soon as its link is up, because the members of a new group start at different times.
+    /// While this replica is non-voting, asks a peer for its progress as soon as its link is up, because the members of
+    /// a new group start at different times.
     pub(super) fn probe(&self, peer: ReplicaId, actions: &mut Vec<Action>) {
         let asking = self.readmission.silent.as_ref().filter(|silent| !silent.answers.contains_key(&peer));
         if let Some(silent) = asking {
@@ -343,7 +354,8 @@ impl Replica {
         }
     }
 
-    /// Probes all peers again, because each reply comes with an offer of the peer's pending requests.
+    /// Probes all peers again, because each reply comes with the list of the peer's pending requests, which this
+    /// replica must fetch before it votes again.
     pub(super) fn probe_again(&self, actions: &mut Vec<Action>) {
         if let Some(silent) = &self.readmission.silent {
             actions.push(Action::Send(Recipients::Others, Message::Probe(silent.silence.nonce)));
@@ -361,7 +373,8 @@ impl Replica {
         self.fetch_promised(actions);
     }
 
-    /// Readmits this replica once all conditions hold. Called after each event.
+    /// Lets this replica vote again after a start with an empty disk, once it cannot contradict anything that it may
+    /// have signed. Called after each event.
     pub(super) fn end_silence_if_due(&mut self, now: Time, actions: &mut Vec<Action>) {
         self.update_bounds(actions);
         let Some(silent) = &self.readmission.silent else { return };
@@ -380,8 +393,8 @@ impl Replica {
             self.readmission.has_past |= until.delivered.0 > 0;
             return self.end_silence(now, actions);
         }
-        // Members of earlier releases grant one leader change, to exactly the regency that is asked for. The cap keeps
-        // the regency numbers from being exhausted.
+        // Ask for the regency that the readmission needs, because members of earlier releases grant only one leader
+        // change, to exactly that regency. The cap keeps the regency numbers from being exhausted.
         let wish = until.regency.next().min(Regency(self.regencies.current.0.saturating_add(2 * self.view.n() as u64)));
         if self.regencies.wants(self.me) < wish {
             self.regencies.reason = Some(StopReason::Readmission);
@@ -392,7 +405,7 @@ impl Replica {
         }
     }
 
-    /// Starts voting again. Sends STOPDATA first if the current regency has not begun.
+    /// Starts voting again. If a leader change is under way, sends STOPDATA to the new leader first.
     fn end_silence(&mut self, now: Time, actions: &mut Vec<Action>) {
         let has_seen_decision = self.readmission.silent.take().is_some_and(|silent| silent.has_seen_decision());
         self.readmission.is_founder = !has_seen_decision && self.delivered.0 == 0;

@@ -31,13 +31,13 @@ use crate::synchronization::Sync;
 pub struct Restored {
     /// The instance after which the checkpoint was taken.
     pub instance: InstanceId,
-    /// The session windows, as [`Action::TakeCheckpoint`] or [`Action::InstallState`] gave them.
+    /// The encoded table of client sessions, as [`Action::TakeCheckpoint`] or [`Action::InstallState`] gave it.
     pub sessions: Bytes,
-    /// The manifest of the state.
+    /// The size of the checkpoint's state and the digests of its chunks.
     pub manifest: Manifest,
-    /// The certificate of the newest state that has one: this state, or an older one.
+    /// The quorum's signatures for the newest stored state that has them: this state, or an older one.
     pub stable: Option<StableCheckpoint>,
-    /// Older states that are also kept. If the newest is not stable, one of these serves state transfers.
+    /// Older checkpoint states that are also kept. If the newest is not stable, one of these serves state transfers.
     pub older: Vec<(InstanceId, Manifest)>,
 }
 
@@ -48,13 +48,15 @@ pub struct Recovered {
     log: Log,
     /// The checkpoint whose certificate the host has stored.
     kept_stable: Option<InstanceId>,
-    /// An instance after which a checkpoint was due, and whose mark has not been read from the journal yet.
+    /// An instance after which a checkpoint was due, and whose [`Record::Mark`] has not been read from the journal yet.
+    /// If the crash lost the record, it is written after the replay.
     unmarked: Option<InstanceId>,
     silence: Option<Silence>,
     was_silent: bool,
     is_founder: bool,
     answered: Vec<(ReplicaId, u64)>,
-    /// Bodies of ended sessions that no decision has named so far.
+    /// Replayed requests of ended client sessions that no replayed decision has named so far. They may have to be
+    /// resubmitted.
     ended: BTreeMap<Digest, Sealed<Request>>,
     /// Whether there was a checkpoint or a record to start from.
     has_past: bool,
@@ -72,10 +74,10 @@ pub struct Recovered {
 /// Why recovery failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RecoveryError {
-    /// The checkpoint's session windows do not decode.
+    /// The checkpoint's table of client sessions does not decode.
     #[error("the checkpoint after instance {0} is not readable: {1}")]
     Checkpoint(InstanceId, CodecError),
-    /// A decision is missing between the checkpoint (or the decision before) and this decision or mark.
+    /// The journal has a gap: a decision is missing before the record that is being replayed.
     #[error("the journal goes from instance {delivered} to {found}")]
     Gap {
         /// The last instance that the checkpoint or the journal covers before the gap.
@@ -140,7 +142,7 @@ impl Recovered {
         })
     }
 
-    /// Tells the replica what its host knows about the beginning of the group.
+    /// Tells the replica what its host knows, from outside the journal, about whether the group is new.
     #[must_use]
     pub fn knowing(self, founding: Founding) -> Self {
         Self { founding, ..self }
@@ -174,7 +176,8 @@ impl Recovered {
                         self.replica.pending.adopt_orphans([request.clone()]);
                         self.ended.insert(request.digest(), request);
                     }
-                    // This replica resubmitted the orphan, and the resubmission was ordered.
+                    // This replica resubmitted a request whose client session had ended, and the resubmission was
+                    // ordered. So the kept copy can go.
                     RequestState::Ordered if id.client == Client::Replica(self.replica.me) => {
                         self.replica.pending.release_orphan(&request);
                     }
@@ -199,8 +202,8 @@ impl Recovered {
                 }
                 self.replica.checkpoints.learn(stable);
             }
-            // A mark beyond the last delivery shows that a transferred state is lost, even if no later decision is left
-            // to show the gap. Votes may have been lost with that state.
+            // A checkpoint's mark beyond the last delivery shows that a transferred state is lost, even if no later
+            // decision is left to show the gap. Votes may have been lost with that state.
             Record::Mark(found) if found > self.replica.delivered => {
                 return Err(RecoveryError::Gap { delivered: self.replica.delivered, found });
             }
@@ -215,7 +218,8 @@ impl Recovered {
             }
             Record::Silent(silence) => (self.silence, self.was_silent) = (Some(silence), true),
             Record::Readmitted => {
-                // The readmission bound is at most two windows beyond what a quorum has delivered.
+                // Work out whether this replica was among the first voters of a new group. If so, the instance that it
+                // had to pass before voting was at most two windows of open instances beyond the start.
                 let margin = 2 * self.replica.limits.instances_open_max;
                 let is_first = |silence: Silence| silence.until.is_none_or(|until| until.delivered.0 <= margin);
                 self.is_founder = self.silence.take().is_some_and(is_first) && self.replica.delivered.0 == 0;
@@ -228,8 +232,8 @@ impl Recovered {
     /// Ends the replay. Returns the replica and appends the messages that it resends.
     #[must_use]
     pub fn finish(mut self, actions: &mut Vec<Action>) -> Replica {
-        // In crash-only mode a new replica's first journal commit has two records. If the second is missing, the commit
-        // was torn, and nothing was sent.
+        // In crash-only mode a new replica's first journal commit has two records. If the second is missing, the crash
+        // tore the commit and nothing was sent, so start again as a new replica.
         if let Some(silence) = self.silence.filter(|_| self.has_only_begun && !self.replica.view.has_writes()) {
             (self.has_past, self.has_only_begun) = (false, false);
             return self.finish_silent(silence.nonce, actions);
@@ -283,7 +287,7 @@ impl Recovered {
             replica.mark(instance, actions);
         }
         replica.checkpoints.forget_old();
-        // The crash may have come between the record of a certificate and its file.
+        // The crash may have come after a stable checkpoint was journalled, but before the host stored its certificate.
         let unkept = replica.base_checkpoint().filter(|base| Some(base.instance()) > self.kept_stable);
         actions.extend(unkept.cloned().map(Action::KeepStable));
         replica.report_divergence(actions);
@@ -348,7 +352,7 @@ impl Recovered {
 struct Log {
     /// The first and the last decision in the journal.
     range: Option<(InstanceId, InstanceId)>,
-    /// The last instance that is missing between two decisions, because of a state transfer.
+    /// The last instance that is missing between two decisions, because a state transfer skipped it.
     gap: InstanceId,
     marks: usize,
     second_mark: InstanceId,
@@ -365,16 +369,16 @@ impl Log {
     }
 
     /// The last instance whose decision or bodies may be missing from the journal. A truncated journal holds at least
-    /// three marks, and the bodies of every decision after its second mark, which lies before the `stable` checkpoint.
-    /// Any other journal is complete, even if it begins after a transferred state, and there may be no state that could
-    /// replace its decisions.
+    /// three [`Record::Mark`] records, and the bodies of every decision after its second mark, which lies before the
+    /// `stable` checkpoint. Any other journal is complete, even if it begins after a transferred state, and there may
+    /// be no state that could replace its decisions.
     fn start(&self, delivered: InstanceId, stable: InstanceId) -> InstanceId {
         let Some((first, last)) = self.range else { return delivered };
         if last < delivered {
             return delivered;
         }
         let may_be_truncated = first.0 > 1 && self.marks >= 2 && self.second_mark < stable;
-        // Marks of transferred states can precede the first decision.
+        // A state transfer writes a mark without a decision, so the first decision may come later than the second mark.
         let absent = InstanceId(first.0.saturating_sub(1)).max(self.gap);
         if may_be_truncated { absent.max(self.second_mark) } else { absent }
     }

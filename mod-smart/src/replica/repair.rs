@@ -18,7 +18,7 @@ use crate::request::Request;
 use crate::seal::Sealed;
 use crate::selection::Binding;
 
-/// The fetching of bodies that open proposals lack.
+/// The timer and the replicas asked, for fetching the request bodies that open proposals lack.
 #[derive(Debug, Default)]
 pub(crate) struct Fetching {
     due: Option<Time>,
@@ -107,8 +107,9 @@ impl Replica {
         self.peers.entry(peer).or_default().repairs.take_one(now, self.limits.fetch_interval, REPAIRS_MAX as usize)
     }
 
-    /// Fetches from the leader the bodies that its proposal lacks, unless they soon arrive from their clients. A second
-    /// copy would load the leader's link and cost a second validation.
+    /// Fetches from the leader the request bodies that its proposal names and this replica lacks. Waits briefly first,
+    /// because they may be about to arrive from their clients. A second copy would load the leader's link and cost a
+    /// second validation.
     pub(super) fn fetch_proposed(&mut self, now: Time, actions: &mut Vec<Action>) {
         let delay = self.bodies_delay();
         if delay.is_zero() {
@@ -185,7 +186,8 @@ impl Replica {
         Ok(())
     }
 
-    /// The batches that open instances are bound to, or were decided to be, and that are not known here.
+    /// The batches whose requests are unknown here, although an open instance has decided them, or this leader must
+    /// propose them again after a leader change.
     fn wanted_batches(&self) -> Vec<Wanted> {
         let open = (self.delivered.0 + 1..=self.delivered.0 + self.limits.instances_open_max).map(InstanceId);
         let leads = self.leader() == self.me;
@@ -236,9 +238,9 @@ impl Replica {
         Ok(())
     }
 
-    /// Handles bodies fetched for a proposal or after an offer. Their clients' seals are already verified. A body that
-    /// no proposal needs is charged to the sender. If no body is new, the message counts as dropped, with the reason of
-    /// its last body.
+    /// Handles request bodies that were fetched for a proposal, or after a member announced them. The clients'
+    /// signatures are already verified. A body that no proposal needs counts against the sender's part of the pool. If
+    /// no body is new, the message counts as dropped, with the reason of its last body.
     pub(super) fn on_bodies(
         &mut self,
         now: Time,
@@ -287,7 +289,8 @@ impl Replica {
         }
         holders.insert(self.leader());
         let next = holders.iter().find(|r| *r != self.me && !self.fetching.asked.contains(*r));
-        // All known holders were asked. Some replica holds every batch that a quorum wrote, so the next round asks all.
+        // All known holders were asked. Some replica holds every batch that has a WRITE quorum, so the next round asks
+        // all.
         if next.is_none() {
             self.fetching.asked = Voters::NONE;
             holders = self.view.replicas().collect();
@@ -317,7 +320,7 @@ impl Replica {
     }
 }
 
-/// A batch that is known by its digest only.
+/// A batch that must be fetched, because only its digest is known here.
 struct Wanted {
     instance: InstanceId,
     epoch: Epoch,

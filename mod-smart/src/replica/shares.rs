@@ -1,4 +1,4 @@
-//! Limits how many client names (frontend ids) one member may bring into the order.
+//! Limits how many client ids (*names*) one member may get requests ordered for, so that it cannot evict real clients.
 //!
 //! A name costs nothing. Once the table of clients is full, a new name evicts the least recently active client, and the
 //! use of known names decides which client that is. So every name is charged to the member that brought its request,
@@ -19,33 +19,38 @@ use crate::request::Request;
 use crate::seal::Sealed;
 use crate::sessions::Sessions;
 
-/// The client names that each member has used in the current period.
+/// The client ids under which each member has brought requests in the current rate-limit period.
 #[derive(Debug, Default)]
 pub(super) struct Shares {
-    /// The names of its own clients that this replica has offered.
+    /// The ids of this replica's own clients whose requests it has announced as overdue in this period.
     offered: Names,
-    /// The names that this replica has offered from each lane that is not a client's.
+    /// The client ids under which this replica has announced other members' or fetched requests as overdue, for each
+    /// queue of the pool.
     passed_on: BTreeMap<Lane, Names>,
-    /// The names that this replica, as leader, has proposed from each lane that is not a client's.
+    /// The client ids under which this replica, as leader, has proposed other members' or fetched requests, for each
+    /// queue of the pool.
     proposed: BTreeMap<Lane, Names>,
-    /// The names in the leader's batches whose requests no client submitted to this replica.
+    /// The client ids in the leader's batches whose requests no client submitted to this replica. The leader may have
+    /// made them up.
     ordered: Names,
-    /// If the leader exceeded its share of names: until when it is blamed for client sessions that end.
+    /// If the leader has ordered requests under too many client ids that it may have made up: until when it is blamed
+    /// for client sessions that end.
     blamed_until: Time,
 }
 
-/// The client names that were used in the current period.
+/// The client ids that were used in the current rate-limit period.
 #[derive(Debug, Default)]
 struct Names {
     until: Time,
     used: BTreeSet<Client>,
 }
 
-/// The overdue requests that were selected for an offer.
+/// The overdue requests that this replica is about to announce to the others.
 pub(super) struct Offer {
     pub(super) requests: Vec<(RequestId, Digest)>,
     pub(super) bytes: usize,
-    /// The next request of each client that has waited too long and whose name is beyond the share.
+    /// The next request of each client that has waited too long, but was left out because the limit on client ids in
+    /// this period is reached.
     pub(super) left_out: Vec<Digest>,
 }
 
@@ -54,15 +59,16 @@ impl Shares {
         (self.ordered, self.blamed_until) = (Names::default(), Time(0));
     }
 
-    /// Whether the leader is to blame if a client session ends now. Exceeding the share of names proves nothing by
-    /// itself, because those clients may not have reached this replica yet.
+    /// Whether to replace the leader if a client's session is evicted now, because the leader has lately ordered
+    /// requests under too many unknown client ids. Those ids prove nothing by themselves, because their clients may not
+    /// have reached this replica yet.
     pub(super) fn blames_leader(&self, now: Time) -> bool {
         now < self.blamed_until
     }
 }
 
 impl Names {
-    /// Counts `name` as used in this period. Returns `false` if that would make more than `most` names.
+    /// Counts the client id `name` as used in this period. Returns `false` if that would make more than `most` ids.
     fn take(&mut self, name: Client, most: usize, now: Time, view: &View) -> bool {
         if now >= self.until {
             *self = Self { until: now.after(period(view)), used: BTreeSet::new() };
@@ -72,7 +78,8 @@ impl Names {
 }
 
 impl Replica {
-    /// Charges a body that no batch needs to the member that has sent it.
+    /// Decides under which of `member`'s limits a request enters the pool that the member has sent and no batch needs.
+    /// Fails if the member has brought requests of too many client ids.
     pub(super) fn charge(&self, member: ReplicaId, body: &Sealed<Request>) -> Result<Admission, DropReason> {
         let name = body.value().id.client;
         let is_too_many = self.pending.names_with(member, name) > names_per_member(&self.view);
@@ -80,9 +87,10 @@ impl Replica {
         Ok(if self.pending.has_offered(member, body) { Admission::Offered(member) } else { Admission::Brought(member) })
     }
 
-    /// Charges the leader with the names in its batch whose requests no client has submitted here.
+    /// Counts against the leader's limit the client ids in its batch whose requests no client has submitted here.
     pub(super) fn charge_leader(&mut self, now: Time, batch: &[Sealed<Request>]) {
-        // One period of this replica may overlap two of the leader's. The leader has a lane for each member, plus one.
+        // Allow what a correct leader can order. One rate-limit period of this replica may overlap two of the leader's,
+        // and the leader applies the limit on client ids to each member, and once more to fetched requests.
         let most = (self.view.clients_max() / 4).max(2 * names_per_member(&self.view) * (self.view.n() + 1));
         for request in batch {
             let name = request.value().id.client;
@@ -111,17 +119,19 @@ impl Replica {
                 || !is_charged(name, sessions, view)
                 || self.shares.proposed.entry(lane).or_default().take(name, names_per_member(view), now, view)
         };
-        // The members take turns, so each offer is ordered within `n` instances, whatever else waits.
+        // The members take turns at going first, so the overdue requests that a member announces are ordered within `n`
+        // instances, whatever else waits.
         let first = ReplicaId((id.0 % view.n() as u64) as u16);
         self.pending.trim_offers(&self.sessions);
         self.pending.next_batch(Selection::new(sessions, &limits, view.n()), proposed, first, admits)
     }
 
-    /// Selects this replica's next offer. Within one period, offers use the names of only a few overdue clients, and
-    /// one name from each other lane.
+    /// Selects the overdue requests that this replica announces next. Within one rate-limit period, they come from only
+    /// a few of its own clients, and from one client id in each other queue of the pool.
     pub(super) fn select_offer(&mut self, now: Time) -> Offer {
         let (view, timeout, shares, mut left_out) = (&self.view, self.timeout(), &mut self.shares, Vec::new());
-        // A correct leader may take long to reach the lanes of a sponsor with many clients.
+        // A correct leader may take long to reach each client of an organisation or member that has many. So it is not
+        // held against the leader if their requests wait.
         let crowded = self.pending.crowded();
         let admits = |Candidate { lane, name, digest, promised_since }| match promised_since {
             _ if !is_charged(name, &self.sessions, view) => true,
@@ -139,22 +149,23 @@ impl Replica {
     }
 }
 
-/// Whether a request under this client name counts against a share: the name affects which client is evicted, and the
-/// group tolerates malicious members.
+/// Whether a request under this client id counts against a member's limit on ids. It does if the id is a frontend's,
+/// the table of clients is full, so that the id affects which client is evicted, and the group tolerates malicious
+/// members.
 fn is_charged(name: Client, sessions: &Sessions, view: &View) -> bool {
     sessions.is_full() && matches!(name, Client::Frontend(_)) && view.has_writes() && view.f() > 0
 }
 
-/// The period over which client names are counted. It is longer in a group that tolerates more faulty members.
+/// The period over which the limits on client ids apply. It is longer in a group that tolerates more faulty members.
 fn period(view: &View) -> Duration {
     Duration::from_secs(view.f() as u64)
 }
 
-/// How many client names a member may bring in a period. That is twice what a correct member offers, because the
-/// periods of two replicas begin at different times.
+/// For how many client ids a member may bring requests in one rate-limit period. That is twice what a correct member
+/// announces, because the periods of two replicas begin at different times.
 fn names_per_member(view: &View) -> usize {
     2 * (OWN_NAMES_MAX + view.n())
 }
 
-/// Most names of its own clients that a replica offers in a period.
+/// For how many of its own clients a replica announces overdue requests in one rate-limit period.
 const OWN_NAMES_MAX: usize = 4;

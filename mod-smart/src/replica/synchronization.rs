@@ -21,23 +21,24 @@ use crate::record::Record;
 use crate::selection::{self, Binding};
 use crate::synchronization::{Claim, SignedStopData, StopData, Sync};
 
-/// This replica's state in the sequence of regencies.
+/// This replica's state in leader changes: its regency, and the STOP, STOPDATA and SYNC messages that it knows.
 #[derive(Debug, Default)]
 pub(crate) struct Regencies {
     /// The regency this replica is in.
     pub(crate) current: Regency,
-    /// The SYNC of the newest regency that began here. None in the first, which needs none.
+    /// The SYNC message of the last leader change that completed here. `None` in the first regency, which needs no
+    /// SYNC.
     pub(crate) sync: Option<Sync>,
-    /// Whether the SYNC came from the leader. A faulty replica that forwards a SYNC can replace a binding STOPDATA in
-    /// it by its own.
+    /// Whether the SYNC came from the leader. A faulty replica that forwards a SYNC can replace a STOPDATA in it by its
+    /// own, and so change which batches seem to be carried over.
     is_leaders: bool,
-    /// The regency that each replica, including this one, asks for.
+    /// The regency that each replica, including this one, asks to change to.
     stops: BTreeMap<ReplicaId, Regency>,
     /// The highest regency this replica ever asked for, whether or not it still does.
     asked: Regency,
     /// Since when this replica has been asking for a regency that was not entered.
     asking_since: Option<Time>,
-    /// The newest STOPDATA of every replica, for regencies that this one leads.
+    /// The newest STOPDATA of every replica, for regencies that this replica leads.
     collects: BTreeMap<ReplicaId, SignedStopData>,
     /// Buffered votes for regencies that have not begun here. For each sender, only the votes of one regency are kept.
     early: BTreeMap<ReplicaId, Vec<SignedVote>>,
@@ -54,12 +55,12 @@ impl Regencies {
         Self { current, sync, stops, asked: asked.highest, ..Self::default() }
     }
 
-    /// Whether the current regency has begun here.
+    /// Whether the change to the current leader has completed here, with its SYNC message.
     pub(crate) fn is_synced(&self) -> bool {
         self.begun() == self.current
     }
 
-    /// Restarts the expiry of a STOP that was sent before a restart.
+    /// Starts the time after which a request for a leader change (STOP) expires, if it was sent before a restart.
     pub(crate) fn start_clock(&mut self, now: Time) {
         self.asking_since.get_or_insert(now);
     }
@@ -87,19 +88,19 @@ impl Regencies {
         self.sync.as_ref().map_or(&[], |sync| &sync.collects)
     }
 
-    /// The replicas that want this regency or a later one.
+    /// The replicas that ask for this regency or a later one.
     fn wanting(&self, regency: Regency) -> Voters {
         self.stops.iter().filter(|(_, wanted)| **wanted >= regency).map(|(replica, _)| *replica).collect()
     }
 
-    /// The highest regency that `enough` replicas want.
+    /// The highest regency for which the replicas that ask for it, or for a later one, satisfy `enough`.
     fn highest_wanted(&self, enough: impl Fn(Voters) -> bool) -> Regency {
         let wanted = self.stops.values().copied().filter(|wanted| enough(self.wanting(*wanted)));
         wanted.max().unwrap_or_default()
     }
 }
 
-/// The regencies that the journal's STOP records name.
+/// The highest and the last regency that this replica asked for, according to the journal's STOP records.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Asked {
     pub(crate) highest: Regency,
@@ -150,8 +151,8 @@ impl Replica {
         Ok(())
     }
 
-    /// Joins a STOP of `f + 1` replicas, because one of them is correct and has a reason. Enters the regency at a
-    /// quorum.
+    /// Acts on the STOP messages received. Joins the request for a leader change once `f + 1` replicas make it, because
+    /// one of them is correct and has a reason. Enters the new regency once a quorum asks for it.
     pub(super) fn follow_stops(&mut self, now: Time, actions: &mut Vec<Action>) {
         let view = self.view.clone();
         let joined = self.regencies.highest_wanted(|voters| view.is_any_correct(voters));
@@ -284,7 +285,7 @@ impl Replica {
     }
 
     /// Handles a SYNC (Alg. 4). The signed STOPDATA in it prove that the regency began, whoever sent it. The leader's
-    /// own SYNC replaces a forwarded one, because the leader proposes what its own SYNC binds.
+    /// own SYNC replaces a forwarded one, because the leader proposes the batches that its own SYNC carries over.
     pub(super) fn on_sync(&mut self, now: Time, sender: ReplicaId, sync: Sync, actions: &mut Vec<Action>) -> Handled {
         drop_if(!sync.is_grounded(self.limits.instances_open_max), DropReason::Ungrounded)?;
         drop_if(sync.regency < self.regencies.current, DropReason::StaleRegency)?;
@@ -311,14 +312,14 @@ impl Replica {
         Ok(())
     }
 
-    /// Whether this replica knows for certain what the leader is bound to, so that a proposal can prove the leader
-    /// faulty.
+    /// Whether this replica knows for certain which batches the leader must carry over, because it has the leader's own
+    /// SYNC or needs none. Only then can a proposal prove the leader faulty.
     pub(super) fn knows_leaders_bindings(&self) -> bool {
         self.regencies.begun() == Regency(0) || self.regencies.is_leaders
     }
 
-    /// Begins the regency of `sync`. Every replica computes from the SYNC's STOPDATA which batch each instance is bound
-    /// to.
+    /// Begins the regency of `sync`. Every replica computes from the SYNC's STOPDATA which batches the new leader must
+    /// propose again.
     fn begin(&mut self, now: Time, sync: Sync, announce_to: Recipients, actions: &mut Vec<Action>) {
         actions.push(Action::Persist(Record::Synced(sync.clone())));
         if sync.regency > self.regencies.current {
@@ -342,8 +343,8 @@ impl Replica {
         self.deliver_ready(now, actions);
     }
 
-    /// Asks for the next regency if the stored SYNC lacks the proofs for the window of its last deliveries. An earlier
-    /// release may have accepted such a SYNC, but current replicas reject it.
+    /// Asks for the next regency if the stored SYNC proves a last delivery without the earlier instances that were open
+    /// together with it. An earlier release may have accepted such a SYNC, but current replicas reject it.
     pub(super) fn leave_ungrounded(&mut self, now: Time, actions: &mut Vec<Action>) {
         let (window, next) = (self.limits.instances_open_max, self.regencies.current.next());
         let is_grounded = self.regencies.sync.as_ref().is_none_or(|sync| sync.is_grounded(window));
@@ -366,7 +367,7 @@ impl Replica {
         }
     }
 
-    /// What the current regency's SYNC binds this instance to.
+    /// The batch, if any, that the current regency's SYNC obliges the leader to propose for this instance.
     pub(super) fn binding(&self, instance: InstanceId) -> Binding<'_> {
         if !self.regencies.is_synced() {
             return Binding::Unbound;
@@ -384,12 +385,14 @@ impl Replica {
         selection::base(self.regencies.collects())
     }
 
-    /// The highest instance that the SYNC binds. Unbound instances below it may be filled with empty batches.
+    /// The highest instance for which the leader change carried a batch over. Free instances below it may be filled
+    /// with empty batches.
     pub(super) fn highest_bound(&self) -> InstanceId {
         selection::highest_bound(self.regencies.collects())
     }
 
-    /// Whether the SYNC forbids this batch for this instance.
+    /// Whether the leader change rules this batch out for this instance: it carried another batch over, or proves that
+    /// the instance was delivered.
     pub(super) fn is_bound_otherwise(&self, instance: InstanceId, digest: Digest) -> bool {
         match self.binding(instance).digest() {
             Some(bound) => bound != digest,
@@ -442,7 +445,8 @@ impl Replica {
     pub(super) fn repair_regency(&mut self, sender: ReplicaId, status: Status, actions: &mut Vec<Action>) {
         let (current, synced) = (self.regencies.current, self.regencies.is_synced());
         let is_behind = status.regency < current || (status.regency == current && !status.is_synced);
-        // A leader that lost its disk may hold a forwarded SYNC, and must not send that SYNC as its own.
+        // A leader that lost its disk may hold a forwarded SYNC, and must not send it, because the receiver would take
+        // it for the leader's own.
         let may_be_anothers = |regency| self.view.leader(regency) == self.me && (self.is_silent() || !synced);
         if is_behind
             && let Some(sync) = self.regencies.sync.clone()
@@ -462,8 +466,9 @@ impl Replica {
         }
     }
 
-    /// Reports the leader for a proposal that contradicts the SYNC, from which the leader computes the same bindings.
-    /// For instances up to `base()`, a leader of an earlier release may compute different bindings.
+    /// Reports the leader for a proposal that contradicts the SYNC, from which the leader computes the same
+    /// carried-over batches. For an instance that was delivered before the regency began, a leader of an earlier
+    /// release may compute another result, and is not reported.
     pub(super) fn reject_unbound(&self, id: InstanceId, actions: &mut Vec<Action>) {
         if self.knows_leaders_bindings() && (self.binding(id).digest().is_some() || id > self.base()) {
             report(self.leader(), MisbehaviourKind::UnboundProposal, actions);
@@ -471,7 +476,7 @@ impl Replica {
     }
 }
 
-/// A STOP expires after this multiple of the longest timeout.
+/// A request for a leader change (STOP) that no quorum joins expires after this multiple of `request_timeout_max`.
 const STOP_LIFETIME_TIMEOUTS: u32 = 2;
 
 #[cfg(test)]

@@ -1,13 +1,13 @@
-//! Tentative delivery (WHEAT, thesis 5.3.2): a batch is delivered once a quorum has written it, before its ACCEPTs.
+//! Tentative delivery (WHEAT, thesis 5.3.2): a batch is delivered once it has a WRITE quorum, before its ACCEPTs.
 //!
 //! A tentative delivery is rolled back if the regency ends before the decision, so the application keeps it apart from
-//! decided state. A certificate that the correct members of a quorum have acted on binds the instance for ever (the
-//! selection rule). That is why the signatures of such a quorum, all from one regency, make a block final before it is
-//! decided.
+//! decided state. A certificate that the correct members of a quorum have acted on obliges every later leader to
+//! propose the same batch (`selection.rs`). That is why the signatures of such a quorum, all from one regency, make a
+//! block final before it is decided.
 //!
-//! The model shows that three conditions are needed (`docs/internals/testing.md#model`). The certificate is durable
-//! before it has any effect. All earlier instances are delivered, or tentatively delivered in the same regency. No SYNC
-//! has carried the instance over, because a Fabric peer sees no regency and would combine signatures of several
+//! The model checker shows that three conditions are needed (`docs/internals/testing.md#model`). The certificate is
+//! durable before it has any effect. All earlier instances are delivered, or tentatively delivered in the same regency.
+//! No SYNC has carried the instance over, because a Fabric peer sees no regency and would combine signatures of several
 //! regencies over equal bytes.
 
 use std::collections::VecDeque;
@@ -22,15 +22,16 @@ use crate::sessions::Sessions;
 /// The batches that are delivered tentatively but not decided yet.
 #[derive(Debug, Default)]
 pub(crate) struct Ahead {
-    /// The batches, in instance order, the first one right after the last delivered instance.
+    /// The digests of the tentatively delivered batches, in instance order, the first one right after the last
+    /// delivered instance.
     batches: VecDeque<(InstanceId, Digest)>,
     /// The client sessions after the last tentative batch. `None` before the first such batch, and after a rollback.
     sessions: Option<Sessions>,
 }
 
 impl Replica {
-    /// Delivers the batches that a quorum has written in the current regency. Does nothing in crash-only mode, which
-    /// has no quorum before the decision.
+    /// Gives the application, for speculative execution, the batches that have a WRITE quorum in the current regency.
+    /// Does nothing in crash-only mode, which has no quorum before the decision.
     pub(super) fn deliver_tentatively(&mut self, actions: &mut Vec<Action>) {
         if !self.limits.tentative || !self.view.has_writes() || !self.is_voting() {
             return;
@@ -66,8 +67,8 @@ impl Replica {
         self.regencies.current > Regency(0) && id.0 <= self.base().0 + self.limits.instances_open_max
     }
 
-    /// Called before an instance is delivered. If its batch differs from the tentative one, all tentative deliveries
-    /// are rolled back.
+    /// Called before an instance is delivered. If its batch differs from the one that the application got
+    /// speculatively, all tentative deliveries are rolled back.
     pub(super) fn settle(&mut self, instance: InstanceId, digest: Digest, actions: &mut Vec<Action>) {
         match self.ahead.batches.pop_front() {
             Some(front) if front == (instance, digest) => {}

@@ -1,10 +1,10 @@
 //! State transfer: fetches a stable checkpoint in chunks from several replicas, when their logs are too short.
 //!
 //! It starts with the reply to a catch-up request, whose certificate proves that a quorum has that state. Every chunk
-//! is verified separately, so a faulty helper costs one chunk and is not asked again. While chunks arrive, the target
-//! state stays the same. A newer state may replace it when no more chunks arrive, or when the helpers that have not
-//! moved on may all be faulty; equal chunks are kept. Normal delivery continues meanwhile, and ends the transfer if it
-//! reaches the checkpoint first.
+//! is verified separately, so a faulty *helper* (a replica that serves chunks) costs one chunk and is not asked again.
+//! While chunks arrive, the target state stays the same. A newer state may replace it when no more chunks arrive, or
+//! when the helpers that have not moved on may all be faulty; equal chunks are kept. Normal delivery continues
+//! meanwhile, and ends the transfer if it reaches the checkpoint first.
 //!
 //! A host that keeps chunks by their digests is asked first, so that only the difference is fetched.
 
@@ -32,11 +32,11 @@ pub(crate) struct Transfer {
     installing: Option<Installing>,
     /// The last state that was installed since this replica started.
     installed: Option<InstanceId>,
-    /// See [`Replica::enable_chunk_reuse`].
+    /// Whether a transfer first looks for chunks in the local states: see [`Replica::enable_chunk_reuse`].
     reuses_chunks: bool,
 }
 
-/// A state that the host is making durable.
+/// A completely transferred state that the host is making durable.
 #[derive(Debug)]
 struct Installing {
     checkpoint: StableCheckpoint,
@@ -62,7 +62,7 @@ impl Replica {
         self.transfer.reuses_chunks = true;
     }
 
-    /// Whether a state is being made durable. Nothing is delivered until the host confirms it.
+    /// Whether a transferred state is being made durable. Nothing is delivered until the host confirms it.
     pub(super) const fn is_installing(&self) -> bool {
         self.transfer.installing.is_some()
     }
@@ -78,7 +78,8 @@ impl Replica {
         actions: &mut Vec<Action>,
     ) -> Handled {
         let running = self.transfer.incoming.as_mut();
-        // A helper that announces a newer state no longer has the requested one.
+        // A replica that was asked for chunks and announces a newer checkpoint has discarded the one being fetched.
+        // Stop asking it.
         let has_gone = running.is_some_and(|r| checkpoint.instance() > r.instance() && r.dismiss_if_asked(sender));
         let is_asked = has_gone || self.catch_up.has_asked(sender);
         drop_if(!is_asked, DropReason::Unsolicited)?;
@@ -96,8 +97,8 @@ impl Replica {
                 if let Some(earlier) = earlier {
                     incoming.replace(earlier);
                 }
-                // The previous transferred state came too late if the replica could not reach the next checkpoint from
-                // it.
+                // If this replica did not even reach the next checkpoint after its previous transfer, that transfer was
+                // too slow. A faulty replica may be holding back chunks, so ask several replicas for the last ones.
                 let interval = self.limits.checkpoint_interval;
                 if self.transfer.installed.is_some_and(|last| self.delivered.0 - last.0 < interval) {
                     incoming.ask_several();
@@ -128,8 +129,8 @@ impl Replica {
         self.install_when_complete(actions);
     }
 
-    /// Sends a chunk, or announces the state that replaced it. Rate-limited for each peer, because a reply costs more
-    /// than a request.
+    /// Sends a requested chunk of a checkpoint or, if that checkpoint is gone, announces the newer one. Rate-limited
+    /// for each peer, because a reply costs more than a request.
     pub(super) fn on_fetch_chunk(
         &mut self,
         now: Time,

@@ -3,7 +3,7 @@
 //! These settings are the fault model, the weights, the order of leaders, the number of instances open at once, and
 //! tentative execution.
 //!
-//! The application says where they are written. The settings in force are a function of the written ones and of
+//! The application decides where operators write them. The settings in force are a function of the written ones and of
 //! the group's members ([`GroupSettings::settle`]): weights are made for a certain number of members, and a group that
 //! they do not fit has none. Whatever differs from the [`PLAIN`] settings is part of the group's id, so no proof,
 //! signature or session is valid under other settings.
@@ -37,16 +37,17 @@ pub struct WrittenSettings {
     /// What a faulty member may do; Byzantine if omitted.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub fault_model: Option<FaultModel>,
-    /// How many spare members there are (thesis, chapter 5). If omitted, 0: all members have equal weight.
+    /// How many members the group has beyond the minimum for its `f`, which allows weighted votes (thesis, chapter 5).
+    /// If omitted, 0: all members have equal weight.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub delta: Option<usize>,
-    /// Ids of the members that weigh more.
+    /// Ids of the members whose votes weigh more.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub heavy: Option<Vec<u32>>,
     /// Ids of the members that lead first, in that order. The others follow by id.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub leaders: Option<Vec<u32>>,
-    /// How many instances may be open at once (alpha).
+    /// How many consensus instances may be in progress at once (alpha in the thesis).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub window: Option<u64>,
     /// Whether batches are executed before they are decided, where the application allows it.
@@ -78,32 +79,32 @@ pub enum SettingKey {
 /// Why settings contradict themselves. The text says what is wrong with [`SettingsFlaw::key`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SettingsFlaw {
-    /// The window is zero, or wider than what a STOPDATA can carry.
+    /// The number of instances that may be in progress at once is zero, or more than a STOPDATA message can report.
     #[error("must be from 1 to {INSTANCES_OPEN_MAX}")]
     Window,
-    /// `delta` is above zero, but no member is named heavy.
+    /// `delta`, the number of spare members, is above zero, but no member is given the greater voting weight.
     #[error("is empty, and delta is {0}: name the consenters that weigh more")]
     NobodyHeavy(usize),
-    /// Members are named heavy, but `delta` is zero.
+    /// Members are given the greater voting weight, but `delta`, the number of spare members, is zero.
     #[error("names consenters, and delta is 0: without a spare member all weigh the same")]
     NoSpare,
-    /// The number of heavy members is odd, but the Byzantine model has `2f` of them.
+    /// The number of members with the greater voting weight is odd, but the Byzantine model has `2f` of them.
     #[error("names {0} consenters: 2f of them are heavy, an even number")]
     OddHeavy(usize),
-    /// A heavy member is named twice.
+    /// A member is named twice in `heavy`, the list of those with the greater voting weight.
     #[error("names consenter {0} twice")]
     HeavyTwice(u32),
     /// A leader is named twice.
     #[error("names consenter {0} twice")]
     LeaderTwice(u32),
-    /// More leaders than a group can have members.
+    /// The order of leaders names more ids than a group can have members.
     #[error("names more than {IDS_MAX} consenters")]
     TooManyLeaders,
-    /// More heavy and spare members than a group can have.
+    /// The members with the greater voting weight and the `delta` spare ones are together more than a group can have.
     #[error("with delta there are more than {IDS_MAX} consenters, which is the most a group can have")]
     TooManyHeavy,
-    /// Tentative execution is on in the crash model. There a single reply is trusted, so the reply must be of a decided
-    /// batch.
+    /// Tentative execution, which runs a batch before its decision, is on in the crash model. There a single reply is
+    /// trusted, so the reply must be of a decided batch.
     #[error(
         "is for members that may lie: with fault_model crash a block is believed from one node, which must have decided it"
     )]
@@ -118,7 +119,8 @@ pub struct Difference {
     there: String,
 }
 
-/// The settings of groups that were created before settings existed. These values are not part of a group's id.
+/// The settings of groups that were created before settings existed. Only values that differ from these are hashed into
+/// a group's id, so those groups keep their ids.
 pub const PLAIN: GroupSettings = GroupSettings {
     fault_model: FaultModel::Byzantine,
     delta: 0,
@@ -170,7 +172,7 @@ impl From<GroupSettings> for WrittenSettings {
 }
 
 impl SettingsFlaw {
-    /// The setting at fault.
+    /// The setting that the error message is about.
     #[must_use]
     pub const fn key(self) -> SettingKey {
         match self {
@@ -196,13 +198,13 @@ impl GroupSettings {
         self.fault_model
     }
 
-    /// How many spare members there are. With 0, all members have equal weight.
+    /// How many members the group has beyond the minimum for its `f`. With 0, all votes have equal weight.
     #[must_use]
     pub const fn delta(&self) -> usize {
         self.delta
     }
 
-    /// Ids of the members that weigh more.
+    /// Ids of the members whose votes weigh more.
     #[must_use]
     pub const fn heavy(&self) -> &BTreeSet<u32> {
         &self.heavy
@@ -214,7 +216,7 @@ impl GroupSettings {
         &self.leaders
     }
 
-    /// How many instances may be open at once.
+    /// How many consensus instances may be in progress at once.
     #[must_use]
     pub const fn window(&self) -> u64 {
         self.window
@@ -227,13 +229,13 @@ impl GroupSettings {
     }
 
     /// Whether these settings change the size of quorums, or release results before a quorum has decided. An
-    /// application's own signature policies may not be made for that.
+    /// application's own signature policies may assume otherwise, and should then be checked.
     #[must_use]
     pub fn concern_policies(&self) -> bool {
         self.tentative || !self.heavy.is_empty() || self.fault_model == FaultModel::Crash
     }
 
-    /// The number of faults, `f`, that the weights are made for.
+    /// The number of faults, `f`, that follows from the number of members with the greater voting weight.
     #[must_use]
     pub fn weighted_faults(&self) -> usize {
         match self.fault_model {

@@ -6,26 +6,26 @@ use super::{FaultModel, GroupSettings};
 use crate::id::{GroupId, ReplicaId};
 use crate::quorum::{REPLICAS_MAX, View, ViewError, Voters};
 
-/// Why the weights of some settings do not fit a set of members.
+/// Why the voting weights in the settings cannot be used with a group's members.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Misfit {
-    /// The weights are made for a different number of members.
+    /// The voting weights are made for a different number of members.
     #[error(
         "delta {delta} with {heavy} heavy consenters is for {expected} consenters (f = {faults}), and there are {actual}"
     )]
     Size {
-        /// The number of spare members.
+        /// The setting `delta`: how many members there should be beyond the minimum for `f`.
         delta: usize,
-        /// The number of heavy members.
+        /// The number of members that are given the greater voting weight.
         heavy: usize,
-        /// The faults that the weights are made for.
+        /// The number of faults, `f`, that the voting weights imply.
         faults: usize,
-        /// The number of members that the weights are made for.
+        /// The number of members that the voting weights require.
         expected: usize,
         /// The number of members that the group has.
         actual: usize,
     },
-    /// A heavy id is not a member.
+    /// An id that is given the greater voting weight belongs to no member.
     #[error("heavy names consenter {0}, which is none of them")]
     NoMember(u32),
 }
@@ -35,7 +35,7 @@ pub enum Misfit {
 pub struct Settled {
     /// The settings in force, in their canonical form for these members.
     pub in_force: GroupSettings,
-    /// Why the weights that were written are not in force, if they are not.
+    /// Why the configured voting weights were dropped, if they were. All members then weigh the same.
     pub misfit: Option<Misfit>,
 }
 

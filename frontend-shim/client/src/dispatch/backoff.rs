@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-/// When a shortcut may be tried again.
+/// When a shortcut that has failed, such as forwarding envelopes to the leader, may be tried again.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Backoff {
     until: Option<Instant>,

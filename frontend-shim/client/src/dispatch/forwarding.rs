@@ -17,9 +17,10 @@ use crate::limits::{
 
 #[derive(Debug)]
 pub(super) struct Forwarding {
-    /// Bytes that a frontend may forward in a period.
+    /// How many bytes of envelopes one frontend may forward to the leader in one `PERIOD`.
     allowance: usize,
-    /// The bytes of the envelopes that this frontend could have forwarded in the current period.
+    /// The bytes of the envelopes that were candidates for forwarding in the current `PERIOD`. Above the allowance the
+    /// load counts as heavy, and forwarding pauses.
     own: Meter,
     heavy_until: Option<Instant>,
     /// The bytes that each member has forwarded to this frontend in the current period.
@@ -28,7 +29,8 @@ pub(super) struct Forwarding {
     /// The last envelope that this frontend submitted itself. Forwarded envelopes could overtake it until it is
     /// ordered.
     submitted: Option<(EnvelopeDigest, Instant)>,
-    /// The envelopes that will be forwarded, in this order, once the `submitted` envelope is ordered.
+    /// The digests of the envelopes to forward to the leader, in this order. They wait until the last envelope that
+    /// this frontend submitted itself is ordered.
     pub(super) deferred: Vec<EnvelopeDigest>,
 }
 
@@ -39,7 +41,7 @@ struct Meter {
 }
 
 impl Meter {
-    /// Counts an envelope, and returns the bytes of this period.
+    /// Counts an envelope, and returns the total bytes counted in the current `PERIOD`.
     fn add(&mut self, bytes: usize, now: Instant) -> usize {
         if self.period_began.is_none_or(|began| now >= began + PERIOD) {
             (self.period_began, self.bytes) = (Some(now), 0);
@@ -51,7 +53,8 @@ impl Meter {
 
 impl Forwarding {
     pub(super) fn new(members: usize) -> Self {
-        // Every other member may forward its allowance, and the leader sends each envelope on to every other member.
+        // Divide the leader's bandwidth among the frontends: every other member may forward, and the leader sends each
+        // envelope on to every other member.
         let others = members.saturating_sub(1).max(1);
         Self {
             allowance: FORWARD_LEADER_BYTES_PER_S / PERIODS_PER_S as usize / (others * others),
@@ -64,9 +67,11 @@ impl Forwarding {
         }
     }
 
-    /// Counts an envelope, and says whether to forward it.
+    /// Counts an envelope towards this frontend's load, and returns whether to forward it to the leader instead of
+    /// submitting it.
     pub(super) fn should_forward(&mut self, bytes: usize, traffic: &Traffic, now: Instant) -> bool {
-        // Each switch from forwarding to submitting repeats the waiting envelopes, so switches must be rare.
+        // Above the allowance, stop forwarding for a whole `HEAVY_FOR`. Each switch from forwarding to submitting sends
+        // the waiting envelopes again, so switches must be rare.
         if self.own.add(bytes, now) > self.allowance {
             self.heavy_until = Some(now + HEAVY_FOR);
         }
@@ -78,7 +83,8 @@ impl Forwarding {
     }
 
     /// Counts an envelope that a member has forwarded, and returns whether a correct member could have forwarded it.
-    /// The member's periods are not aligned with ours, so one of our periods may hold two of its allowances.
+    /// The member's rate-limit periods are not aligned with this frontend's, so twice its allowance may arrive in one
+    /// period.
     pub(super) fn admits(&mut self, member: ReplicaId, bytes: usize, now: Instant) -> bool {
         let total = self.members.get_mut(member.index()).map(|meter| meter.add(bytes, now));
         bytes <= FORWARDED_ENVELOPE_BYTES_MAX && total.is_some_and(|total| total <= 2 * self.allowance)

@@ -1,4 +1,4 @@
-//! The batch that the leader's frontend gathers.
+//! The batch of envelopes that the leader's frontend collects before it submits them as one request.
 //!
 //! An envelope that completes no block gains nothing from an early decision but an early SUCCESS. So a batch is sent
 //! when it completes a block, when no more envelopes come, or after a short time. That makes about one decision for
@@ -20,7 +20,8 @@ pub(super) struct Gathering<E> {
     total: Amount,
     /// The latest time at which the batch must be sent, and when its last envelope came.
     times: Option<(Instant, Instant)>,
-    /// Large envelopes that the other members are about to announce.
+    /// Large envelopes in the batch that other members probably hold too. The batch waits for their announcements, so
+    /// that those members can be sent digests instead.
     pub(super) awaited: Vec<(EnvelopeDigest, Source)>,
     /// Set if the previous batch held several envelopes: until when that counts as a sign of several clients.
     shared_until: Option<Instant>,
@@ -63,7 +64,7 @@ impl<E: Envelope> Gathering<E> {
             Some(channel) => self.channels.get_key_value(channel).is_some_and(completes),
             None => self.channels.iter().any(completes),
         };
-        // A lone client sends nothing more until it has its answer.
+        // A lone client sends nothing more until it has its answer, so its envelope should not wait for others.
         let is_alone =
             self.total.envelopes == 1 && traffic.is_idle(now) && self.shared_until.is_none_or(|until| now >= until);
         self.awaited.is_empty() && (completes_block || is_alone || self.total.bytes >= BATCH_BYTES_MAX)

@@ -1,4 +1,4 @@
-//! Detects that our node lags behind the rest of its group.
+//! Detects that this frontend's node lags behind the rest of its group.
 //!
 //! Lag is measured in time. A number of instances would mislead, because under overload instances are large and few.
 
@@ -10,14 +10,14 @@ use crate::limits::LAG_MIN;
 
 #[derive(Debug, Default)]
 pub(super) struct Lag {
-    /// An instance that the others have delivered and our node has not, and since when that has been known.
+    /// An instance that the others have delivered and this frontend's node has not, and since when that has been known.
     goal: Option<(InstanceId, Instant)>,
     is_lagging: bool,
 }
 
 impl Lag {
-    /// True from when our node is late in reaching an instance that the others have delivered, until it reaches such an
-    /// instance in time or the others are no longer ahead.
+    /// True from when this frontend's node is late in reaching an instance that the others have delivered, until it
+    /// reaches such an instance in time or the others are no longer ahead.
     pub(super) const fn is_lagging(&self) -> bool {
         self.is_lagging
     }
@@ -30,8 +30,8 @@ impl Lag {
         let (goal, since) = *self.goal.get_or_insert((theirs, now));
         let is_late = now >= since + LAG_MIN;
         if goal <= ours {
-            // A goal that is found met late starts no lag: progress may have been checked too seldom to tell when it
-            // was met.
+            // This node has reached the instance that the others had. If that is noticed late, start no lag: progress
+            // may have been checked too seldom to tell when the instance was reached.
             (self.goal, self.is_lagging) = (Some((theirs, now)), self.is_lagging && is_late);
         } else {
             self.is_lagging |= is_late;

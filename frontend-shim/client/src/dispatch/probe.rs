@@ -1,4 +1,4 @@
-//! Distinguishes an envelope that nobody will order from one that our node has not reached yet.
+//! Distinguishes an envelope that nobody will order from one that this frontend's node has not reached yet.
 //!
 //! Both kinds are overdue. But if our node lags or the group is slow, submitting copies adds to the load that is the
 //! cause. So one overdue envelope goes ahead in a request of our own, the *probe*. The other envelopes follow only if
@@ -15,32 +15,36 @@ use crate::limits::{UNDER_WAY_MAX, WAIT_MAX};
 #[derive(Debug, Default)]
 pub(super) struct Probe {
     under_way: Option<UnderWay>,
-    /// When the last probe that our node has executed was submitted.
+    /// The submission time of the last test request (probe) that this frontend's node has executed. Envelopes that were
+    /// overdue by then are not just late.
     passed: Option<Instant>,
 }
 
 #[derive(Debug)]
 struct UnderWay {
     since: Instant,
-    /// Our requests that have reached our node since the probe was submitted. Any of them counts as the probe, because
-    /// the probe itself may be renumbered or lost.
+    /// This frontend's requests that have reached its node since an overdue envelope was submitted as a test (the
+    /// probe). Any of them counts as the probe, because the probe itself may be renumbered or lost.
     requests: BTreeSet<Digest>,
-    /// The probe's envelope, if the leader was expected to submit it and no other frontend's request has held it since.
+    /// The overdue envelope that was submitted as a test, if the leader was expected to submit it and no other
+    /// frontend's request has held it since.
     unseen: Option<(EnvelopeDigest, Source)>,
 }
 
 impl Probe {
-    /// Whether our node has executed a probe that was submitted at or after `due`.
+    /// Whether this frontend's node has executed a test request (probe) that was submitted at or after `due`. If so, an
+    /// envelope that was overdue at `due` is not just late.
     pub(super) fn has_overtaken(&self, due: Instant) -> bool {
         self.passed.is_some_and(|since| due <= since)
     }
 
-    /// When the probe that is under way counts as lost. A state transfer may skip its decision.
+    /// When the test request (probe) that is under way counts as lost, as when a state transfer skips its decision.
     pub(super) fn expiry(&self) -> Option<Instant> {
         self.under_way.as_ref().map(|probe| probe.since + WAIT_MAX)
     }
 
-    /// Records the submission of an overdue envelope, which becomes the probe unless a probe is under way.
+    /// Records the submission of an overdue envelope, which becomes the test of whether the group is only slow (the
+    /// probe), unless such a test is under way.
     pub(super) fn on_submitted(&mut self, unseen: Option<(EnvelopeDigest, Source)>, now: Instant) {
         if self.expiry().is_none_or(|expiry| now >= expiry) {
             self.under_way = Some(UnderWay { since: now, requests: BTreeSet::new(), unseen });
@@ -60,8 +64,8 @@ impl Probe {
         }
     }
 
-    /// Records that our node has executed a request. If that ends a probe whose envelope no other frontend had, returns
-    /// the envelope's source.
+    /// Records that this frontend's node has executed a request. If that was the test request (probe), and no other
+    /// frontend had its envelope, returns the client connection that sent the envelope.
     pub(super) fn on_delivered(&mut self, request: Digest) -> Option<Source> {
         let probe = self.under_way.take_if(|probe| probe.requests.contains(&request))?;
         self.passed = Some(probe.since);

@@ -16,18 +16,19 @@ pub(super) struct Sources(BTreeMap<Source, History>);
 /// What a frontend has learnt about one pair of client connection and channel.
 #[derive(Debug, Default)]
 pub(super) struct History {
-    /// How many envelopes the source has sent recently. `copies` counts those that another orderer had too.
+    /// How many envelopes the client has lately sent on this connection and channel. `copies` counts those that another
+    /// orderer had too.
     envelopes: u16,
     copies: u16,
     sends_to_all: bool,
     backoff: Backoff,
-    /// The source's last envelope that had to wait.
+    /// The last envelope of this client connection and channel that had to wait for another frontend's request.
     pub(super) last_waiting: Option<EnvelopeDigest>,
 }
 
 impl Sources {
-    /// Counts an envelope of this source. If the table is full, a new source evicts another, whose history is then
-    /// lost.
+    /// Counts an envelope of this client connection and channel. If `SOURCES_MAX` of them are tracked already, a new
+    /// one evicts another, whose history is then lost.
     pub(super) fn on_envelope(&mut self, source: Source) -> &mut History {
         if self.0.len() >= SOURCES_MAX && !self.0.contains_key(&source) {
             let next = self.0.range(source..).chain(&self.0).next().map(|(other, _)| *other);
@@ -49,7 +50,7 @@ impl Sources {
         self.0.get(&source).is_some_and(History::sends_to_all)
     }
 
-    /// Records that another orderer also had an envelope of this source.
+    /// Records that another orderer also had an envelope of this client connection and channel.
     pub(super) fn on_copy(&mut self, source: Source, now: Instant) {
         let Some(history) = self.0.get_mut(&source) else { return };
         history.copies = (history.copies + 1).min(history.envelopes);
@@ -57,7 +58,8 @@ impl Sources {
             history.copies >= COPIES_MIN && 2 * history.copies >= history.envelopes && history.backoff.is_over(now);
     }
 
-    /// Stops treating this source as one that sends to all, because an expected copy did not come.
+    /// Stops assuming that this client connection sends to all orderers, because the leader did not have an envelope
+    /// that it was expected to have.
     pub(super) fn on_missed(&mut self, source: Source, now: Instant) {
         let Some(history) = self.0.get_mut(&source) else { return };
         (history.envelopes, history.copies, history.sends_to_all) = (0, 0, false);
@@ -71,8 +73,10 @@ impl History {
     }
 }
 
-/// The fewest copies that show that a client sends to all orderers. Fewer copies may be retries.
+/// How many of a client's envelopes other orderers must have had too, to show that a client sends to all orderers.
+/// Fewer copies may be retries.
 const COPIES_MIN: u16 = 3;
 
-/// At this many envelopes a source's counts of envelopes and copies are halved, so that recent envelopes weigh more.
+/// At this many envelopes a client connection's counts of envelopes, and of copies at other orderers, are halved, so
+/// that recent envelopes weigh more.
 const ENVELOPES_COUNTED: u16 = 256;

@@ -12,11 +12,11 @@ use crate::limits::{DISPATCH_TIMEOUT_MAX, DISPATCH_TIMEOUT_MIN, GATHER_MAX, UNDE
 
 #[derive(Debug, Default)]
 pub(super) struct Traffic {
-    /// The requests that have reached our node and are not delivered, oldest first. A request has one entry for each of
-    /// its channels.
+    /// The requests that have reached this frontend's node and are not delivered, oldest first. A request has one entry
+    /// for each of its channels.
     in_flight: VecDeque<InFlight>,
     channels: BTreeMap<ChannelId, Channel>,
-    /// The times from a request's arrival at our node to its delivery.
+    /// The times from a request's arrival at this frontend's node to its delivery.
     pub(super) decisions: Latencies,
     /// The times from arrival to delivery for this frontend's own requests. They include the path to the leader, and
     /// the leader timeout bounds them.
@@ -70,7 +70,8 @@ impl Traffic {
             self.own_decisions.add(took, now);
             self.decisions.add(took, now);
         } else {
-            // A faulty frontend can have its request arrive long before any leader has to order it.
+            // Cap the time of another frontend's request. A faulty frontend can have its request arrive long before any
+            // leader has to order it, and would inflate the timeouts.
             self.decisions.add(took.min(self.own_decisions.usual().max(DISPATCH_TIMEOUT_MIN)), now);
         }
         while self.in_flight.get(at).is_some_and(|it| it.request == request) {
@@ -85,12 +86,12 @@ impl Traffic {
         }
     }
 
-    /// Is no recent request in flight?
+    /// Whether no undelivered request has reached this frontend's node within the last `GATHER_MAX`.
     pub(super) fn is_idle(&self, now: Instant) -> bool {
         self.in_flight.back().is_none_or(|newest| now >= newest.since + GATHER_MAX)
     }
 
-    /// Do envelopes come so closely that several could share a decision?
+    /// Whether envelopes have lately come so closely that several could share a decision.
     pub(super) fn is_busy(&self, now: Instant) -> bool {
         self.overlapped_at.is_some_and(|at| now < at + BUSY_FOR)
     }

@@ -25,13 +25,14 @@ pub(super) struct Waiting<E> {
     pub(super) source: Source,
     pub(super) reason: Reason,
     pub(super) since: Instant,
-    /// The previous waiting envelope of the same source.
+    /// The previous waiting envelope of the same client connection and channel, which must be submitted first.
     previous: Option<EnvelopeDigest>,
-    /// Whether an abridged request has already referred to this envelope.
+    /// Whether a request of the leader has already named this envelope by digest instead of carrying it. That is
+    /// allowed only once.
     is_referred_to: bool,
 }
 
-/// Why an envelope is not submitted.
+/// Why a frontend lets an envelope wait instead of submitting it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Reason {
     /// The client has probably sent the envelope to the leader too.
@@ -78,7 +79,8 @@ impl<E> WaitingEnvelopes<E> {
         self.by_digest.get(digest)
     }
 
-    /// Returns an envelope at most once, so that short references cannot make a node copy it again and again.
+    /// Returns the envelope that the leader's request names by digest. Does so at most once, so that short references
+    /// cannot make a node copy the envelope again and again.
     pub(super) fn refer_to(&mut self, digest: &EnvelopeDigest) -> Option<&E> {
         let waiting = self.by_digest.get_mut(digest)?;
         (!std::mem::replace(&mut waiting.is_referred_to, true)).then_some(&waiting.envelope)
@@ -116,7 +118,8 @@ impl<E> WaitingEnvelopes<E> {
         Some(waiting)
     }
 
-    /// Removes this envelope and those that its source sent before it. Returns them oldest first.
+    /// Removes this envelope and those that the same client connection sent before it on the channel. Returns them
+    /// oldest first.
     pub(super) fn remove_up_to(&mut self, last: Option<EnvelopeDigest>) -> Vec<(EnvelopeDigest, Waiting<E>)> {
         let (mut removed, mut next) = (Vec::new(), last);
         while let Some((digest, waiting)) = next.and_then(|digest| Some((digest, self.remove(&digest)?))) {

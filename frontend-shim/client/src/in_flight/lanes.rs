@@ -25,12 +25,13 @@ use crate::link::Link;
 #[derive(Debug)]
 pub struct Lanes<E> {
     shared: Queue<E>,
-    /// Until when the shared queue waits to become a larger batch.
+    /// Until when the queue that channels normally share waits for more envelopes, to form a larger batch.
     delayed_until: Option<Instant>,
     apart: BTreeMap<ChannelId, Lane<E>>,
     /// The channels of each request that is neither acknowledged nor dropped.
     sent: BTreeMap<Ticket, BTreeSet<ChannelId>>,
-    /// The requests in `sent` that do not count against the shared queue's limit on requests in flight.
+    /// The unacknowledged requests that involve an isolated channel. They do not count against the other channels'
+    /// limit on requests in flight.
     aside: BTreeSet<Ticket>,
     next: Ticket,
 }
@@ -41,7 +42,7 @@ pub trait Queued: Envelope {
     fn since(&self) -> Instant;
     /// When the envelope's client times out.
     fn deadline(&self) -> Instant;
-    /// Whether the dispatcher has already held the envelope back to batch it with others.
+    /// Whether the leader's frontend has already held the envelope back to batch it with others.
     fn is_gathered(&self) -> bool;
 }
 
@@ -49,10 +50,10 @@ pub trait Queued: Envelope {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Ticket(u64);
 
-/// What the caller seals and [sends](InFlight::send_sealed) as one request.
+/// The envelopes that the caller signs and [sends](InFlight::send_sealed) as one request.
 #[derive(Debug)]
 pub struct Batch<E> {
-    /// The id that the table of requests in flight has assigned.
+    /// The request id that [`InFlight`] has assigned.
     pub id: RequestId,
     /// The caller must later pass this ticket to [`Lanes::on_held`] or [`Lanes::on_dropped`].
     pub ticket: Ticket,
@@ -60,16 +61,18 @@ pub struct Batch<E> {
     pub envelopes: Vec<E>,
 }
 
-/// The separate queue of a channel whose request the nodes have ignored.
+/// The separate queue of a channel that is isolated from the others, because the nodes have left its request
+/// unanswered.
 #[derive(Debug)]
 struct Lane<E> {
     queue: Queue<E>,
     /// This channel's own requests that are neither acknowledged nor dropped.
     sent: BTreeSet<Ticket>,
-    /// How many tries in a row the nodes have ignored.
+    /// How many tries in a row to send this channel's envelopes the nodes have left unanswered.
     failures: u8,
     failed_at: Instant,
-    /// Requests with a lower ticket belong to a try whose failure is counted already.
+    /// The first request whose failure counts as a new one. Earlier requests belong to a try whose failure is counted
+    /// already.
     counts_from: Ticket,
 }
 
@@ -88,8 +91,8 @@ impl<E: Queued> Lanes<E> {
         }
     }
 
-    /// Drops the envelopes whose clients have timed out, and returns channels to the shared queue when their time apart
-    /// is over.
+    /// Drops the envelopes whose clients have timed out, and returns isolated channels to the shared queue once
+    /// `APART_FOR` has passed since their last failure.
     pub fn expire(&mut self, now: Instant) {
         let shared = &mut self.shared;
         shared.forget_timed_out(now);
@@ -124,7 +127,8 @@ impl<E: Queued> Lanes<E> {
         let (id, envelopes) = if let Some(lane) = self.apart.values_mut().find(|lane| lane.is_ready()) {
             lane.sent.insert(ticket);
             self.aside.insert(ticket);
-            // The batching delay is not told of this request, or a busy lane would put the shared queue off for ever.
+            // Take the id without telling the batching delay. Otherwise a busy isolated channel would postpone the
+            // shared queue's batch for ever.
             (table.next_id(), lane.queue.take(add))
         } else {
             let (first, last) = self.shared.envelopes.front().zip(self.shared.envelopes.back())?;
@@ -154,8 +158,8 @@ impl<E: Queued> Lanes<E> {
         Some(Batch { id, ticket, envelopes })
     }
 
-    /// Removes the envelopes of set-apart channels that may not wait, because they would use up the quota of all
-    /// channels. Call this method when [`Self::take`] gives no more.
+    /// Removes the excess envelopes of channels that are isolated after unanswered requests, because they would use up
+    /// the byte quota that all channels share. Call this method when [`Self::take`] gives no more.
     pub fn turn_away(&mut self) -> Vec<E> {
         let mut excess = Vec::new();
         for lane in self.apart.values_mut() {
@@ -169,8 +173,8 @@ impl<E: Queued> Lanes<E> {
         excess
     }
 
-    /// Records that enough nodes hold a request. Its channels stay apart, since the nodes may refuse only some of their
-    /// envelopes.
+    /// Records that enough nodes hold a request. Those of its channels that are isolated stay so, since the nodes may
+    /// refuse only some of their envelopes.
     pub fn on_held(&mut self, ticket: Ticket) {
         for channel in self.finish(ticket) {
             if let Some(lane) = self.apart.get_mut(&channel) {
@@ -179,8 +183,8 @@ impl<E: Queued> Lanes<E> {
         }
     }
 
-    /// Records that the table has [given up](InFlight::give_up) a request. If a correct node ignored the request, its
-    /// channels are set apart.
+    /// Records that the frontend has [given up](InFlight::give_up) a request. If a correct node ignored the request,
+    /// each of its channels is isolated in a queue of its own.
     pub fn on_dropped(&mut self, ticket: Ticket, is_ignored: bool, now: Instant) {
         let (channels, lanes_before) = (self.finish(ticket), self.apart.len());
         if !is_ignored {
@@ -213,7 +217,7 @@ impl<E: Queued> Lanes<E> {
         self.apart.values().filter_map(Lane::ends_at).chain(self.delayed_until).min()
     }
 
-    /// Forgets a request, and returns its channels.
+    /// Stops tracking a request, and returns its channels.
     fn finish(&mut self, ticket: Ticket) -> BTreeSet<ChannelId> {
         self.aside.remove(&ticket);
         let channels = self.sent.remove(&ticket).unwrap_or_default();
@@ -244,8 +248,8 @@ impl<E: Queued> Lane<E> {
         Self { queue: Queue::new(), sent: BTreeSet::new(), failures: 0, failed_at: now, counts_from: Ticket(0) }
     }
 
-    /// Whether this lane may send a request. Waiting for the previous request makes batches grow with the load, but a
-    /// full batch cannot grow, and so need not wait.
+    /// Whether this isolated channel may send a request. Waiting for the previous request makes batches grow with the
+    /// load, but a full batch cannot grow, and so need not wait.
     fn is_ready(&self) -> bool {
         let sent_max = if self.failures == 0 && self.queue.is_full() { REQUESTS_UNHELD_MAX } else { 1 };
         !self.queue.envelopes.is_empty() && self.sent.len() < sent_max
@@ -255,7 +259,8 @@ impl<E: Queued> Lane<E> {
         self.failures >= FAILURES_UNTIL_BLOCKED
     }
 
-    /// When the channel returns to the shared queue. `None` while the outcome of a probe is awaited.
+    /// When the isolated channel returns to the shared queue. `None` while it has failed and the outcome of its next
+    /// request is awaited.
     fn ends_at(&self) -> Option<Instant> {
         (self.failures == 0 || self.sent.is_empty()).then_some(self.failed_at + APART_FOR)
     }
@@ -288,19 +293,21 @@ impl<E: Queued> Queue<E> {
         self.envelopes.len() >= BATCH_ENVELOPES_MAX || self.bytes >= BATCH_BYTES_MAX
     }
 
-    /// Whether the queue exceeds the bound for a set-apart channel. A single envelope may wait whatever its size.
+    /// Whether the queue exceeds `LANE_BYTES_MAX`, the bound for an isolated channel. A single envelope may wait
+    /// whatever its size.
     fn is_too_long(&self) -> bool {
         self.envelopes.len() > 1 && self.bytes + self.envelopes.len() * ENVELOPE_OVERHEAD_BYTES > LANE_BYTES_MAX
     }
 }
 
-/// How long a channel stays set apart after its last failure. A blocked channel is unblocked then too: a load balancer
-/// sends it no envelopes, and without envelopes nothing can show that the cause has gone.
+/// How long a channel stays isolated in its own queue after the nodes last left its request unanswered. A channel whose
+/// envelopes are being refused is served again then too: a load balancer sends it no envelopes, and without envelopes
+/// nothing can show that the cause has gone.
 pub(super) const APART_FOR: Duration = Duration::from_secs(60);
 
-/// Most bytes that may wait for one channel that is set apart.
+/// Most bytes that may wait in the queue of one channel that is isolated after unanswered requests.
 pub(super) const LANE_BYTES_MAX: usize = 8 << 20;
 
-/// How many ignored tries in a row block a channel. The first failure may be another channel's fault, and the second
-/// may be of envelopes that came before the nodes' reports closed the channel.
+/// After this many unanswered tries in a row, the frontend refuses a channel's envelopes. The first failure may be
+/// another channel's fault, and the second may be of envelopes that came before the nodes' reports closed the channel.
 const FAILURES_UNTIL_BLOCKED: u8 = 3;

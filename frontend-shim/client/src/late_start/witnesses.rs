@@ -32,7 +32,7 @@ impl ConsenterAddresses {
         self.view.f()
     }
 
-    /// Is a correct orderer behind one of these distinct addresses?
+    /// Whether these distinct addresses certainly lead to more than `f` consenters, and so to a correct one.
     pub fn include_correct<'a>(&self, addresses: impl IntoIterator<Item = &'a str>) -> bool {
         let (mut counted, mut owners) = (Voters::NONE, BTreeSet::new());
         let consenters = || self.view.replicas().zip(&self.consenters);

@@ -16,7 +16,7 @@ pub(crate) struct Tally {
 /// What a vote did to a tally.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Counted {
-    /// The threshold is not reached yet, or it was reached before.
+    /// The votes for the digest are not a quorum yet, or a quorum was reported before.
     Waiting,
     /// The same vote was counted before.
     Duplicate,

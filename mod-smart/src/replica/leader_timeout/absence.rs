@@ -27,12 +27,13 @@ pub(super) struct Absence {
     /// When this replica started. A peer's silence counts only from this time on.
     pub(super) listens_since: Time,
     heard: BTreeMap<ReplicaId, LastHeard>,
-    /// Whether this replica is reporting the leader of its current regency as absent. That regency has not begun.
+    /// Whether this replica is reporting the leader of its current regency as absent, so that the group skips that
+    /// leader before it takes over.
     pub(super) is_reporting: bool,
     /// The leaders that this replica has reported as absent since its last delivery: at most `f`, each once.
     pub(super) reported: Voters,
-    /// The last regency whose silent leader was tested with an empty request, and since when that leader had been
-    /// silent.
+    /// The last regency in which this idle replica tested a silent leader by submitting an empty request, and since
+    /// when that leader had been silent. Prevents a second test for the same silence.
     tested: Option<(Regency, Time)>,
 }
 
@@ -40,7 +41,8 @@ pub(super) struct Absence {
 #[derive(Debug, Default)]
 struct LastHeard {
     at: Time,
-    /// The peer is non-voting, and does not ask for the regency in which it would vote again.
+    /// The peer is non-voting after a disk loss, and does not ask for a leader change to be readmitted. It counts as
+    /// absent.
     abstains: bool,
     /// The regency whose leader the peer reports as absent.
     reports: Option<Regency>,
@@ -86,7 +88,7 @@ impl Replica {
         claims.into_iter().nth_back(heads - 1).unwrap_or(self.delivered)
     }
 
-    /// The longest time for which a running replica may go unheard.
+    /// The longest time for which a running replica may go unheard. After that it counts as absent.
     fn silence_max(&self) -> Duration {
         self.limits.status_interval + self.timeout() / 2
     }
@@ -154,7 +156,7 @@ impl Replica {
     }
 
     /// The `wants` field of STATUS: the regency that this replica asks for, or the previous regency while it reports
-    /// the leader as absent.
+    /// the leader as absent. The lower number is how a STATUS encodes that report.
     pub(in crate::replica) fn announced_wish(&self) -> Regency {
         let wanted = self.regencies.wants(self.me);
         match self.leader_timeout.absence.is_reporting && wanted == self.regencies.current {
@@ -168,6 +170,6 @@ impl Replica {
 /// the election timeout of Fabric's sample for Raft.
 const STATUSES_MISSED_MAX: u32 = 10;
 
-/// After how many STATUS intervals of silence a peer's claimed progress stops counting. Several are allowed, because a
-/// replica that catches up is slow to read what the others send.
+/// After how many STATUS intervals of silence the last delivery that a peer has claimed is ignored. Several are
+/// allowed, because a replica that catches up is slow to read what the others send.
 const STATUSES_MISSED_WHILE_BUSY_MAX: u32 = 4;

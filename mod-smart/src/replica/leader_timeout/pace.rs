@@ -20,7 +20,8 @@ use crate::replica::Replica;
 use crate::request::Request;
 use crate::seal::Sealed;
 
-/// The pace of the current leader over a window of instances.
+/// The time and the work of the current leader in one measuring window, from which its average time per instance
+/// follows.
 #[derive(Debug, Default)]
 pub(super) struct Pace {
     pub(super) since: Time,
@@ -32,19 +33,20 @@ pub(super) struct Pace {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(in crate::replica) struct Work(u64);
 
-/// The accept time and the leader's pace, as measured in one regency.
+/// How fast one regency was: the time from a WRITE certificate to the delivery, and the leader's time per instance.
 #[derive(Debug, Default)]
 pub(super) struct Measurement {
     pub(super) accept_time: Duration,
-    /// The average time of an instance over the last long window.
+    /// The leader's average time per instance, over the longer of the two measuring windows. `None` until one has
+    /// ended.
     pub(super) pace: Option<Duration>,
 }
 
 impl Work {
     pub(in crate::replica) const INSTANCE: Self = Self(1000);
 
-    /// The work of ordering these requests, at most one instance. Half a batch counts as a whole instance, because the
-    /// members' lanes and offers may take the other half.
+    /// The work of ordering these requests, at most one instance. Half a batch counts as a whole instance, because
+    /// requests that members forwarded or announced as overdue may take the other half.
     pub(in crate::replica) fn of<'a>(requests: impl Iterator<Item = &'a Sealed<Request>>, limits: &Limits) -> Self {
         let (count, bytes) = requests.fold((0, 0), |(count, bytes), it| (count + 1, bytes + it.bytes().len()));
         let part = |amount: usize, most: usize| 2 * Self::INSTANCE.0 * amount as u64 / most.max(1) as u64;
@@ -69,8 +71,9 @@ impl Pace {
         self.total += taken;
     }
 
-    /// If the window is complete, returns the average time of an instance and starts the next window. A window ends
-    /// early once the leader is more than `slack` behind `limit`. Otherwise the slowest leaders would be detected last.
+    /// If the measuring window is complete, returns the average time of an instance and starts the next window. A
+    /// window ends early once the leader is more than `slack` behind `limit`. Otherwise the slowest leaders would be
+    /// detected last.
     fn end(&mut self, now: Time, instances: u64, limit: Duration, slack: Duration) -> Option<Duration> {
         let done = u32::try_from(self.work.0 / Work::INSTANCE.0).unwrap_or(u32::MAX);
         let is_complete = u64::from(done) >= instances && now >= self.since.after(PACE_TIME_MIN);
@@ -80,14 +83,15 @@ impl Pace {
 }
 
 impl Replica {
-    /// The time from a certificate to the delivery that the group agrees on.
+    /// The time from a WRITE certificate to the delivery, as the replicas report it: the `f + 1`-th smallest report.
     fn agreed_accept_time(&self) -> Duration {
         let own = Duration::from_nanos(self.leader_timeout.accept_time);
         let reports = self.leader_timeout.reports.iter().map(|(peer, time)| (Duration::from_nanos(*time), *peer));
         self.confirmed(reports.chain([(own, self.me)]), Voters::NONE).unwrap_or(own)
     }
 
-    /// The agreed accept time, capped so that the current leader cannot inflate it alone.
+    /// The time from a WRITE certificate to the delivery that the replicas report, capped by measurements under other
+    /// leaders so that the current leader cannot inflate it alone.
     pub(super) fn trusted_accept_time(&self) -> Duration {
         let agreed = self.agreed_accept_time();
         let leader = [self.leader()].into_iter().collect();
@@ -107,7 +111,7 @@ impl Replica {
         times.iter().map(|(_, replica)| *replica).position(is_last).map(|at| times[at].0)
     }
 
-    /// The measurements from the last regency of each other leader, where there are any.
+    /// The speeds that were measured in the last regency of each other leader, where there are any.
     fn measured_under_others(&self) -> impl Iterator<Item = (ReplicaId, &Measurement)> {
         let current = self.regencies.current;
         let oldest = Regency(current.0.saturating_sub(self.view.n() as u64 - 1));
@@ -117,7 +121,8 @@ impl Replica {
             .map(|(regency, measured)| (self.view.leader(*regency), measured))
     }
 
-    /// Whether the leader exceeded its limit in a pace window that has just ended. Starts the next window.
+    /// Whether the leader's average time per instance exceeded its limit in a measuring window that has just ended.
+    /// Starts the next window.
     pub(in crate::replica) fn is_leader_slow(&mut self, now: Time) -> bool {
         let (regency, agreed, fine) = (self.regencies.current, self.agreed_accept_time(), self.fine_limit());
         let floor = self.limits.pace_floor.max(self.allowed());
@@ -145,14 +150,15 @@ impl Replica {
         is_slow
     }
 
-    /// The average instance time that any leader may take: a third more than the round trips explain, or than the
+    /// The average time per instance that any leader may take: a third more than the round trips explain, or than the
     /// operator has configured.
     fn allowed(&self) -> Duration {
         self.decision_time() / 3 * 4
     }
 
-    /// The limit on the average instance time over a long window: what the votes explain or, once every replica has
-    /// led, a third more than under the fastest other leader.
+    /// The stricter of the two limits on a leader's average time per instance, which applies over the long measuring
+    /// window. It is what the voting rounds explain or, once every replica has led, a third more than under the fastest
+    /// other leader.
     fn fine_limit(&self) -> Duration {
         let fair = self.trusted_accept_time().saturating_mul(ACCEPT_TIMES_PER_FAIR_INSTANCE);
         let floor = self.limits.pace_floor.saturating_mul(2).max(self.allowed());
@@ -163,21 +169,24 @@ impl Replica {
     }
 }
 
-/// A leader is slow if its instances average more than this many accept times: several times what the three phases
-/// need.
+/// A leader is slow if its instances average more than this multiple of the time from a WRITE certificate to the
+/// delivery. That is several times what the three phases need.
 const ACCEPT_TIMES_PER_INSTANCE: u32 = 12;
 
-/// The accept times that an instance may take over a long window: one for each of the three phases, plus one for the
-/// leader's own delivery, its disk sync and network jitter.
+/// How long an instance may take on average over the long measuring window, as a multiple of the time from a WRITE
+/// certificate to the delivery: one for each of the three phases, plus one for the leader's own delivery, its disk sync
+/// and network jitter.
 const ACCEPT_TIMES_PER_FAIR_INSTANCE: u32 = 4;
 
-/// The stricter limit on the leader's pace is averaged over this many ordinary windows.
+/// The length of the long measuring window, in ordinary windows of `pace_window` instances. A stricter limit on the
+/// leader's time per instance applies over the long window.
 const WINDOWS_PER_LONG_WINDOW: u64 = 8;
 
-/// An accept time up to this is trusted under any leader. It suits a group that spans one or two continents.
+/// A measured time from WRITE certificate to delivery is trusted up to this value, without confirmation under other
+/// leaders. The value suits a group that spans one or two continents.
 const ACCEPT_TIME_UNCONFIRMED_MAX: Duration = Duration::from_millis(50);
 
 const PACE_DOUBLINGS_MAX: u32 = 8;
 
-/// The shortest window that gives a meaningful average.
+/// The shortest time over which a leader's speed is averaged. A shorter one gives no meaningful average.
 const PACE_TIME_MIN: Duration = Duration::from_secs(1);

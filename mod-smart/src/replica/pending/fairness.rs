@@ -1,4 +1,4 @@
-//! Fairness among lanes: the order in which pending requests are proposed and offered.
+//! Fairness among clients and members: the order in which pending requests are proposed, or announced as overdue.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -9,20 +9,20 @@ use crate::request::Request;
 use crate::seal::Sealed;
 use crate::sessions::{RequestState, Sessions};
 
-/// Where the next round over the lanes begins: at this lane or, if the flag is set, at the lane after it.
+/// Where the next round-robin over the pool's queues begins: at this queue or, if the flag is set, at the one after it.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Cursor(Option<(Lane, bool)>);
 
-/// A request that is next in line for a batch or an offer.
+/// A pending request that is next in line for a batch, or for an announcement of overdue requests.
 pub(crate) struct Candidate {
-    /// The lane whose turn selects the request.
+    /// The queue of the pool in whose turn the request is selected.
     pub(crate) lane: Lane,
     pub(crate) name: Client,
     pub(crate) digest: Digest,
     pub(crate) promised_since: Option<Time>,
 }
 
-/// The requests selected so far for a batch or an offer.
+/// The requests selected so far for a batch or for an announcement of overdue requests.
 pub(crate) struct Selection<'a> {
     sessions: &'a Sessions,
     limits: &'a Limits,
@@ -75,13 +75,13 @@ impl<'a> Selection<'a> {
 }
 
 impl Pending {
-    /// Stores a member's offer, truncated to the number of requests in one batch.
+    /// Stores the overdue requests that a member has announced, at most as many as fit into one batch.
     pub(crate) fn note_offer(&mut self, member: ReplicaId, offer: &[(RequestId, Digest)], limits: &Limits) {
         let offer = offer.iter().take(limits.batch_requests_max).copied().collect();
         self.lanes.entry(Lane::Member(member)).or_default().offer = offer;
     }
 
-    /// Whether a member's last offer has this request.
+    /// Whether this request is among those that `member` last announced as overdue.
     pub(crate) fn has_offered(&self, member: ReplicaId, request: &Sealed<Request>) -> bool {
         let digest = request.digest();
         self.offer_of(member).any(|offered| *offered == digest)
@@ -91,7 +91,7 @@ impl Pending {
         self.lanes.get(&Lane::Member(member)).into_iter().flat_map(|queue| &queue.offer).map(|(_, digest)| digest)
     }
 
-    /// Removes from the members' offers the requests that can no longer be ordered.
+    /// Removes the requests that can no longer be ordered from the members' announcements of overdue requests.
     pub(crate) fn trim_offers(&mut self, sessions: &Sessions) {
         self.lanes.retain(|_, queue| {
             queue.offer.retain(|(id, _)| matches!(sessions.state_of(*id), RequestState::Fresh | RequestState::Beyond));
@@ -99,8 +99,9 @@ impl Pending {
         });
     }
 
-    /// Selects the digests of the next batch among the requests that `admits` accepts: first the offer of the member
-    /// `first`, and then the lanes in turn. Skips requests that an open instance already proposes.
+    /// Selects the digests of the next batch among the requests that `admits` accepts: first those that the member
+    /// `first` has announced as overdue, and then one from each queue of the pool in turn. Skips requests that an open
+    /// instance already proposes.
     pub(crate) fn next_batch(
         &mut self,
         mut batch: Selection<'_>,
@@ -116,15 +117,16 @@ impl Pending {
         }
         let is_mixed = self.lanes.last_key_value().is_some_and(|(lane, _)| !lane.is_promised());
         self.batch_cursor = self.take_turns(self.batch_cursor, &mut batch, admits);
-        // Sort by id, because one client's requests may have come through different lanes.
+        // Sort by id, because one client's requests may have come through different queues of the pool, and should keep
+        // their order.
         if is_mixed {
             batch.requests.sort_unstable();
         }
         batch.requests.into_iter().map(|(_, digest)| digest).collect()
     }
 
-    /// Selects an offer as a leader would select a batch, among the requests that `admits` accepts. Returns the
-    /// requests and their total size.
+    /// Selects the overdue requests to announce, as a leader would select a batch, among the requests that `admits`
+    /// accepts. Returns the requests and their total size.
     pub(crate) fn next_offer(
         &mut self,
         mut offer: Selection<'_>,
@@ -134,10 +136,10 @@ impl Pending {
         (offer.requests, offer.bytes)
     }
 
-    /// Takes one request from each lane, round after round. A lane drops out at the first request that `admits`
-    /// refuses. A member's lane begins with its offer, and gets more than its part only if the clients leave capacity,
-    /// or if it got nothing last time. A client whose sponsor [has more clients than turns](Self::crowded) is deferred
-    /// likewise.
+    /// Takes one request from each lane (queue of the pool), round after round. A lane drops out at the first request
+    /// that `admits` refuses. A member's lane begins with the requests that the member announced as overdue. It gets
+    /// more than its part of the batch only if the clients leave capacity, or if it got nothing last time. A client
+    /// whose sponsor [has more clients than turns](Self::crowded) is deferred likewise.
     ///
     /// Returns where to begin next time: at the first lane that got nothing, or else one lane further.
     fn take_turns(
@@ -184,8 +186,9 @@ impl Pending {
         Cursor(passed_over.or(first).or(from))
     }
 
-    /// The lanes whose sponsors have more busy clients than turns, each with whether the lane has a turn now. Client
-    /// ids cost nothing, so a sponsor's turns go to the few lanes that were served longest ago.
+    /// The client queues whose [`Sponsor`] has more busy clients than `TURNS_PER_SPONSOR`, each with whether it has a
+    /// turn in this batch. Client ids cost nothing, so a sponsor's turns go to the few queues that were served longest
+    /// ago.
     pub(crate) fn crowded(&self) -> BTreeMap<Lane, bool> {
         if self.lanes.len() <= TURNS_PER_SPONSOR {
             return BTreeMap::new();
@@ -206,8 +209,8 @@ impl Pending {
         crowded
     }
 
-    /// The lanes' oldest requests in round-robin order, at most `count_max`. A request that the leader lacks stays at
-    /// the front of its lane while the rest is ordered.
+    /// The first requests of the pool's queues in round-robin order, at most `count_max`. A request that the leader
+    /// lacks stays at the front of its queue while the rest is ordered, and so is soon included.
     pub(crate) fn foremost(&self, count_max: usize) -> Vec<(RequestId, Digest)> {
         let named = |(_, digest): &(_, Digest)| Some((self.bodies.get(digest)?.request.value().id, *digest));
         let mut queues: Vec<_> = self.lanes.values().map(|queue| queue.requests.iter().filter_map(named)).collect();
@@ -220,5 +223,6 @@ impl Pending {
     }
 }
 
-/// How many clients of one sponsor take turns in a batch. Few organisations have more frontends.
+/// How many clients of one [`Sponsor`], such as an organisation, take turns in a batch. Few organisations have more
+/// frontends.
 const TURNS_PER_SPONSOR: usize = 4;

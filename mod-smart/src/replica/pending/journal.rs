@@ -6,8 +6,9 @@ use crate::request::Request;
 use crate::seal::Sealed;
 
 impl Pending {
-    /// Counts a new checkpoint mark. Returns the requests to journal again: those whose newest record precedes the
-    /// previous mark.
+    /// Counts a new `Record::Mark`, at which the journal can later be truncated. Returns the requests to journal again
+    /// so that they survive truncation: the pending ones whose newest record precedes the previous mark, and all other
+    /// kept bodies.
     pub(crate) fn mark(&mut self) -> Vec<Sealed<Request>> {
         let previous = self.marks;
         self.marks += 1;
@@ -20,7 +21,7 @@ impl Pending {
         .collect()
     }
 
-    /// Counts a checkpoint mark during the replay of the journal.
+    /// Counts a `Record::Mark`, a place where the journal can be truncated, during the replay of the journal.
     pub(crate) const fn marked(&mut self) {
         self.marks += 1;
     }
@@ -34,7 +35,7 @@ impl Pending {
         self.note_promise(digest, None);
     }
 
-    /// Ends the replay of the journal.
+    /// Ends the replay of the journal. The recovered requests may stay even if they exceed the pool's configured size.
     pub(crate) fn begin(&mut self) {
         self.recovered_bytes = self.bytes + self.orphan_bytes;
     }

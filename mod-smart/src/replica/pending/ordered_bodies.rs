@@ -1,9 +1,9 @@
 //! Bodies that were ordered, kept while an open instance may still name them.
 //!
-//! With a window wider than one, a later instance can be bound to a batch that names a request which an earlier
-//! instance has ordered since. The repeat is skipped at delivery, but the batch must be complete before it is
-//! delivered. The last instance that can name a body of instance `i` is `i + alpha - 1`. With a window of one nothing
-//! is kept.
+//! If several instances (`alpha`) may be open at once, a leader change can carry over a batch for a later instance that
+//! names a request which an earlier instance has ordered since. The repeat is skipped at delivery, but the batch must
+//! be complete before it is delivered. The last instance that can name a body of instance `i` is `i + alpha - 1`. With
+//! `alpha = 1` nothing is kept.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ use crate::seal::Sealed;
 #[derive(Debug, Default)]
 pub(crate) struct OrderedBodies {
     bodies: BTreeMap<Digest, (InstanceId, Sealed<Request>)>,
-    /// The window of open instances, less one.
+    /// How many later instances can still name an ordered request: one less than may be open at once.
     reach: u64,
     /// The last delivered instance.
     delivered: InstanceId,
@@ -30,7 +30,7 @@ impl OrderedBodies {
         self.bodies.get(&digest).map(|(_, request)| request)
     }
 
-    /// Keeps a body if an open instance can name it. Returns whether it was newly added.
+    /// Keeps the body of an ordered request if an open instance can name it. Returns whether it was newly added.
     pub(crate) fn keep(&mut self, request: Sealed<Request>) -> bool {
         let (at, digest) = (self.delivered.next(), request.digest());
         let is_new = self.reach > 0 && !self.bodies.contains_key(&digest);

@@ -9,7 +9,8 @@ use crate::seal::Sealed;
 use crate::sessions::{RequestState, Sessions};
 
 impl Pending {
-    /// Drops requests that can never be ordered under their id. Acknowledged requests of ended sessions become orphans.
+    /// Drops requests that can never be ordered under their id. Acknowledged requests of ended sessions are kept as
+    /// orphans, for the host to resubmit.
     pub(crate) fn remove_ended(&mut self, sessions: &Sessions) {
         let (mut gone, mut orphans) = (Vec::new(), Vec::new());
         for (digest, Waiting { request, .. }) in &self.bodies {
@@ -41,8 +42,8 @@ impl Pending {
         }
     }
 
-    /// Whether this replica may resubmit the orphans of `client`. A replica's request counts as that replica's vote, so
-    /// no other replica may resubmit it.
+    /// Whether this replica may resubmit the acknowledged requests of `client` after that client's session ended. A
+    /// replica's request counts as that replica's vote, so no other replica may resubmit it.
     fn may_resubmit(&self, client: Client) -> bool {
         match client {
             Client::Frontend(_) => true,
@@ -50,8 +51,8 @@ impl Pending {
         }
     }
 
-    /// Releases the orphan that has this request's body, because the body is ordered or waits under this replica's own
-    /// id.
+    /// Drops the copy of this request's body that was kept for resubmission after its client's session ended. The body
+    /// is now ordered, or pending under this replica's own id.
     pub(crate) fn release_orphan(&mut self, request: &Sealed<Request>) {
         if let Some(promised) = self.promised.remove(&request.value().body) {
             self.orphans.remove(&request.value().body);
@@ -59,13 +60,14 @@ impl Pending {
         }
     }
 
-    /// Takes up to `count_max` orphans that the host has not taken yet.
+    /// Takes up to `count_max` acknowledged requests whose client session ended, for the host to resubmit. Each is
+    /// returned once.
     pub(crate) fn take_orphans(&mut self, count_max: usize) -> Vec<Sealed<Request>> {
         let orphans = std::iter::from_fn(|| self.orphans.pop_first()).take(count_max);
         orphans.filter_map(|body| self.promised.get(&body).cloned()).collect()
     }
 
-    /// Whether an orphan has not been resubmitted yet.
+    /// Whether an acknowledged request whose client session ended still awaits its resubmission.
     pub(crate) fn has_orphans(&self) -> bool {
         !self.promised.is_empty()
     }

@@ -8,15 +8,15 @@ use std::time::Duration;
 use crate::id::ReplicaId;
 use crate::replica::Replica;
 
-/// Whether a group has batches above [`crate::Limits::batch_bytes_max`].
+/// Whether this replica accepts, or also proposes, batches above [`crate::Limits::batch_bytes_max`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum LargeBatches {
-    /// Large batches are invalid.
+    /// Batches above `batch_bytes_max` are invalid.
     #[default]
     Refused,
-    /// This replica votes for large batches, but other members may not.
+    /// This replica votes for batches above `batch_bytes_max`. It proposes none, because other members may refuse them.
     Accepted,
-    /// All members vote for large batches, so this replica proposes them if the round trip is long.
+    /// All members vote for batches above `batch_bytes_max`, so this replica proposes them if the round trip is long.
     Proposed,
 }
 
@@ -32,18 +32,19 @@ impl Replica {
         self.distance.round_trip = self.view.highest_believable(measured).unwrap_or_default().min(ROUND_TRIP_MAX);
     }
 
-    /// Raises the permission for large batches to `allowed`. The permission is never lowered.
+    /// Raises the permission for batches above `batch_bytes_max` to `allowed`. The permission is never lowered.
     pub fn allow_large_batches(&mut self, allowed: LargeBatches) {
         self.distance.large_batches = self.distance.large_batches.max(allowed);
     }
 
-    /// The average decision time that never counts as slow: at least a decision's three message delays, plus one.
+    /// The average decision time at which a leader never counts as slow. It is at least two round trips: a decision's
+    /// three message delays, plus one.
     pub(in crate::replica) fn decision_time(&self) -> Duration {
         self.limits.decision_time.max(2 * self.distance.round_trip)
     }
 
-    /// How long the bodies of a proposal may still be on their way from their clients. The bodies travel in parallel
-    /// with the proposal, and take longer to verify.
+    /// How long the request bodies that a proposal names may still be on their way from their clients. The bodies
+    /// travel in parallel with the proposal, and take longer to verify.
     pub(in crate::replica) fn bodies_delay(&self) -> Duration {
         match self.distance.round_trip {
             Duration::ZERO => Duration::ZERO,
@@ -71,8 +72,8 @@ impl Replica {
 /// The cap on a measured round trip: twice the way around the earth.
 const ROUND_TRIP_MAX: Duration = Duration::from_secs(1);
 
-/// One more batch of bytes may be in flight for each such span of the round trip. With batches of 8 MiB, that allows at
-/// least 175 MB/s up to a round trip of 160 ms.
+/// For each such span of the round trip between members, the leader may have another `batch_bytes_max` in open
+/// instances. With batches of 8 MiB, that allows at least 175 MB/s up to a round trip of 160 ms.
 const ROUND_TRIP_PER_BATCH: Duration = Duration::from_millis(16);
 
 /// The largest batch as a multiple of `batch_bytes_max`. All members must use the same value. The largest batch must

@@ -1,4 +1,4 @@
-//! The download of one state's chunks from several helpers.
+//! The download of one checkpoint's chunks from several other replicas, called *helpers*.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -16,28 +16,29 @@ pub(super) struct Incoming {
     checkpoint: StableCheckpoint,
     manifest: Manifest,
     chunks: BTreeMap<u32, Bytes>,
-    /// The helper and the deadline of each requested chunk.
+    /// For each requested chunk: the replica that was asked, and the deadline for its reply.
     asked: BTreeMap<u32, (ReplicaId, Time)>,
     missing: BTreeSet<u32>,
-    /// The helpers that have been asked for each of the last chunks. `None` if each chunk is asked of one helper only.
+    /// Once every chunk has been requested: the replicas that have been asked for each outstanding one. `None` if each
+    /// chunk is asked of one replica only.
     asked_too: Option<BTreeMap<u32, Voters>>,
     helpers: BTreeMap<ReplicaId, Helper>,
-    /// Whether the host is looking for chunks in its own states. No helper is asked meanwhile.
+    /// Whether the host is looking for chunks in its own states. No other replica is asked meanwhile.
     is_searching: bool,
     /// When the last chunk arrived.
     progress: Time,
-    /// When to check for timeouts.
+    /// When to check next whether chunk requests have timed out.
     due: Time,
     /// How long to wait for a chunk.
     chunk_timeout: Duration,
 }
 
-/// A replica that may have the state.
+/// A replica that may have the checkpoint being downloaded, and can be asked for chunks.
 #[derive(Clone, Copy, Debug, Default)]
 struct Helper {
-    /// How many chunk requests to this helper have timed out since its last valid chunk.
+    /// How many chunk requests to this replica have timed out since its last valid chunk.
     failures: u32,
-    /// The helper sent a wrong chunk or has moved on to a newer state, so it is not asked again.
+    /// The replica sent a wrong chunk or has moved on to a newer state, so it is not asked again.
     is_useless: bool,
 }
 
@@ -78,8 +79,8 @@ impl Incoming {
         self.due
     }
 
-    /// Whether the host is searching for chunks, or a chunk arrived recently and a correct helper is left. Faulty
-    /// helpers alone could serve an outdated state as slowly as they like.
+    /// Whether the host is searching for chunks, or a chunk arrived recently and a correct replica is left to ask.
+    /// Faulty replicas alone could serve an outdated state as slowly as they like.
     pub(super) fn is_progressing(&self, now: Time, view: &View) -> bool {
         let has_helper = view.is_believable(self.useful().map(|(id, _)| id).collect());
         self.is_searching || has_helper && now < self.progress.after(self.chunk_timeout * STALL_TIMEOUTS)
@@ -111,7 +112,8 @@ impl Incoming {
         self.missing.iter().filter_map(|index| self.manifest.chunk(*index)).collect()
     }
 
-    /// Takes the chunks that the host has found. The time that the search took does not count against the helpers.
+    /// Takes the chunks that the host has found in its local states. The time that the search took does not count as a
+    /// stall of the download.
     pub(super) fn end_search(&mut self, now: Time, found: &BTreeMap<Digest, Bytes>) {
         self.reuse(found);
         self.is_searching = false;
@@ -128,7 +130,8 @@ impl Incoming {
         self.helpers.entry(helper).or_default().failures = 0;
     }
 
-    /// Handles a helper that announces a newer state. Dismisses it and returns `true` if a chunk was requested from it.
+    /// Handles a replica that announces a newer checkpoint than the one being downloaded. If a chunk was requested from
+    /// that replica, stops asking it and returns `true`.
     pub(super) fn dismiss_if_asked(&mut self, helper: ReplicaId) -> bool {
         let is_asked = self.asked.values().any(|(asked, _)| *asked == helper);
         if is_asked {
@@ -163,7 +166,7 @@ impl Incoming {
         Checked::Right
     }
 
-    /// Cancels the requests that have timed out.
+    /// Cancels the chunk requests that have timed out.
     pub(super) fn expire(&mut self, now: Time) {
         let late: BTreeSet<ReplicaId> =
             self.asked.values().filter(|(_, until)| *until <= now).map(|(helper, _)| *helper).collect();
@@ -174,8 +177,8 @@ impl Incoming {
         self.due = now.after(self.chunk_timeout);
     }
 
-    /// The next chunk requests. The helpers with the fewest timeouts get a few requests each. Every other helper gets
-    /// one, because a faulty helper can be slow without a timeout.
+    /// The next chunk requests. The replicas with the fewest timeouts get a few requests each. Every other replica gets
+    /// one, because a faulty one can be slow without a timeout.
     pub(super) fn next_requests(&mut self, now: Time) -> Vec<(ReplicaId, u32)> {
         let mut questions = Vec::new();
         let until = now.after(self.chunk_timeout);
@@ -198,14 +201,15 @@ impl Incoming {
         self.ask_several();
     }
 
-    /// From now on, asks enough helpers for each of the last chunks that one of them is correct. Otherwise a faulty
-    /// helper could hold back one chunk of each state until that state is out of date. A first transfer does not do
+    /// From now on, asks enough replicas for each of the last chunks that one of them is correct. Otherwise a faulty
+    /// replica could hold back one chunk of each state until that state is out of date. A first transfer does not do
     /// this, because the repeated requests multiply the bytes of a small state.
     pub(super) fn ask_several(&mut self) {
         self.asked_too = Some(BTreeMap::new());
     }
 
-    /// The further requests for the last chunks, after [`Self::ask_several`].
+    /// The requests that ask further replicas for the outstanding chunks, once all are requested. Empty unless
+    /// [`Self::ask_several`] was called.
     pub(super) fn repeated_requests(&mut self, view: &View) -> Vec<(ReplicaId, u32)> {
         let (useful, mut questions): (Voters, _) = (self.useful().map(|(id, _)| id).collect(), Vec::new());
         let Some(asked_too) = self.asked_too.as_mut().filter(|_| self.missing.is_empty()) else { return questions };
@@ -226,7 +230,7 @@ impl Incoming {
         helpers.filter(|(failures, load, _)| *load < load_max(*failures)).min().map(|(.., id)| id)
     }
 
-    /// The helpers that may still be asked, with their timeouts.
+    /// The replicas that may still be asked for chunks, each with its number of timeouts.
     fn useful(&self) -> impl Iterator<Item = (ReplicaId, u32)> {
         self.helpers.iter().filter(|(_, helper)| !helper.is_useless).map(|(id, helper)| (*id, helper.failures))
     }
