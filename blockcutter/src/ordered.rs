@@ -8,18 +8,17 @@
 //! A single B-tree would be simpler, but its memory accesses cost more than all else that delivery does to a small
 //! envelope.
 
+mod digest;
 mod runs;
 mod share;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+pub use self::digest::EnvelopeDigest;
 pub(crate) use self::runs::Runs;
 pub(crate) use self::share::RecentShare;
 use crate::limits::{ORDERED_DIGESTS_MAX, REMEMBERED_DIGESTS_MAX};
-
-/// SHA-256 of the bytes of an envelope.
-pub type EnvelopeDigest = [u8; 32];
 
 /// The digests of the last ordered envelopes, in order, and an index that finds them. A clone shares most of its memory
 /// until it changes.

@@ -9,9 +9,10 @@
 
 mod closing;
 mod execution;
-pub(crate) mod forgetting;
+mod forgetting;
+mod state;
+pub(crate) mod tombstone;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -19,41 +20,20 @@ use fabric_proto::block::Tip;
 use fabric_proto::{ChannelId, Envelope};
 use mod_smart::{Client, InstanceId, ReplicaId, View};
 
-pub use self::execution::Execution;
+pub use self::execution::{Execution, Note};
+pub use self::state::Ordering;
+use self::tombstone::Tombstone;
 use crate::admission::{CheckedEnvelope, Configurations, Rules, admit_config};
 use crate::chain::{Chain, OpenCut};
-use crate::closing::Closings;
 use crate::command::Command;
 use crate::config_block::ConfigBlockReject;
 use crate::level::{Level, cost};
 use crate::limits::CHANNELS_MAX;
 pub use crate::opening::Stretch;
-use crate::opening::{Marks, Mode, Opening};
-use crate::opening_votes::{OpeningVote, OpeningVotes};
+use crate::opening::{Mode, Opening};
+use crate::opening_votes::OpeningVote;
 use crate::ordered::EnvelopeDigest;
-use crate::ordering::forgetting::Tombstone;
-use crate::output::{Output, SkipReason};
-
-/// The state of one ordering group: a function of its view and of the bodies ordered so far.
-#[derive(Clone, Debug)]
-pub struct Ordering {
-    pub(crate) view: View,
-    pub(crate) chains: BTreeMap<ChannelId, Chain>,
-    pub(crate) opening_votes: OpeningVotes,
-    pub(crate) level: Level,
-    pub(crate) tombstones: BTreeMap<ChannelId, Tombstone>,
-    pub(crate) closings: Closings,
-    /// The number of envelopes that all channels have ordered in the current [period](crate::ordered::RecentShare), the
-    /// unit of time for duplicate detection.
-    pub(crate) period_envelopes: u16,
-    /// The group marks (orderer capabilities that are part of a group's id) that a new channel may have. Fixed with the
-    /// group, like the view, and so not in snapshots.
-    pub(crate) marks: Marks,
-}
-
-/// A callback that gets the channel and the digest of each ordinary envelope that is ordered, or skipped as a
-/// duplicate.
-pub type Note<'a> = dyn FnMut(&ChannelId, EnvelopeDigest) + 'a;
+use crate::output::{Output, SkipReason, skip};
 
 /// The fields of a [`Command::Envelopes`], with the digests of the envelopes if the caller has computed them.
 struct OrderedEnvelopes<'a> {
@@ -64,36 +44,6 @@ struct OrderedEnvelopes<'a> {
 }
 
 impl Ordering {
-    /// A group that has ordered nothing.
-    #[must_use]
-    pub fn new(view: View) -> Self {
-        Self {
-            view,
-            chains: BTreeMap::new(),
-            opening_votes: OpeningVotes::default(),
-            level: Level::FIRST,
-            tombstones: BTreeMap::new(),
-            closings: Closings::default(),
-            period_envelopes: 0,
-            marks: Marks::Any,
-        }
-    }
-
-    /// A new group whose id has no group mark, an orderer capability that is hashed into the id. It opens no channel
-    /// that has a mark: a member of an earlier release would skip such a vote, so a faulty member could make the states
-    /// differ by casting one.
-    #[must_use]
-    pub fn without_marks(view: View) -> Self {
-        Self { marks: Marks::None, ..Self::new(view) }
-    }
-
-    /// A new group that may open channels which earlier releases cannot read. Other groups refuse such channels,
-    /// because a member of an earlier release would skip the vote.
-    #[must_use]
-    pub fn without_earlier_releases(view: View) -> Self {
-        Self { marks: Marks::AnyAndNewer, ..Self::new(view) }
-    }
-
     /// Executes a request body of `client` that instance `at` ordered, and appends the results to `out`.
     pub fn apply(&mut self, at: InstanceId, client: Client, body: &Bytes, out: &mut Vec<Output>) {
         self.apply_noting(at, (client, body), out, &mut |_, _| {});
@@ -416,8 +366,4 @@ impl Ordering {
         let reason = if self.tombstones.contains_key(&channel) { if_moved } else { SkipReason::ChannelNotOpen };
         skip(out, channel, reason);
     }
-}
-
-fn skip(out: &mut Vec<Output>, channel: ChannelId, reason: SkipReason) {
-    out.push(Output::Skipped { channel: Some(channel), reason });
 }

@@ -168,3 +168,7 @@ impl From<ConfigBlockReject> for SkipReason {
         Self::ConfigBlock(Box::new(reject))
     }
 }
+
+pub(crate) fn skip(out: &mut Vec<Output>, channel: ChannelId, reason: SkipReason) {
+    out.push(Output::Skipped { channel: Some(channel), reason });
+}

@@ -29,7 +29,7 @@ use crate::level::Level;
 use crate::limits::{CHANNELS_MAX, OPENING_VOTES_PER_REPLICA_MAX, PERIOD_ENVELOPES_MIN};
 use crate::opening_votes::{OpeningVote, OpeningVotes};
 use crate::ordering::Ordering;
-use crate::ordering::forgetting::Tombstone;
+use crate::ordering::tombstone::Tombstone;
 
 /// Why a state cannot be restored.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -13,16 +13,13 @@ pub mod changing;
 pub mod consenters;
 pub mod peers;
 mod signers;
+mod stops;
 
 use fabric_channel::ChannelConfig;
 
 use self::consenters::ValidatedConsenters;
 pub use self::signers::Signers;
-
-/// An update would stop its channel. The text names the cause and the remedy.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0}")]
-pub struct Stops(pub String);
+pub use self::stops::Stops;
 
 /// Checks an update by the two configurations alone, so the verdict is the same everywhere and at any time.
 pub fn check(current: &ChannelConfig, next: &ChannelConfig) -> Result<(), Stops> {

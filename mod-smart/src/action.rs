@@ -216,3 +216,11 @@ impl std::fmt::Display for MisbehaviourKind {
         })
     }
 }
+
+pub(crate) fn report(replica: ReplicaId, kind: MisbehaviourKind, actions: &mut Vec<Action>) {
+    actions.push(Action::Report(Misbehaviour { replica, kind }));
+}
+
+pub(crate) fn send(to: ReplicaId, message: Message, actions: &mut Vec<Action>) {
+    actions.push(Action::Send(Recipients::One(to), message));
+}

@@ -18,6 +18,7 @@ pub mod allowance;
 pub mod certificate;
 pub mod checkpoint;
 pub mod codec;
+mod codec_table;
 pub mod event;
 pub mod id;
 pub mod limits;

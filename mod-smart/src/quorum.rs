@@ -14,8 +14,7 @@
 
 mod voters;
 
-pub use voters::Voters;
-
+pub use self::voters::{REPLICAS_MAX, Voters};
 use crate::id::{GroupId, Regency, ReplicaId};
 
 /// Voting power of a replica.
@@ -45,9 +44,6 @@ pub struct View {
     leaders: Vec<ReplicaId>,
     clients_max: usize,
 }
-
-/// Most replicas a view can have; a [`Voters`] set is a bit mask of this width.
-pub const REPLICAS_MAX: usize = 128;
 
 /// Why a view cannot be built.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

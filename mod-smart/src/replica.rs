@@ -1,10 +1,9 @@
 //! One member of an ordering group: Mod-SMaRt (thesis, algorithms 1 to 4) over VP-Consensus.
 //!
-//! A replica owns its parts, which are plain values with no reference back to the replica. No event fails, blocks or
-//! panics. This file dispatches events, moves data between the parts and delivers decisions. `replica/` holds the
-//! parts, and one file for each sub-protocol: ordering, early proposals, shares, deadlines, leader timeout,
-//! synchronization, retransmission, hand-over, catch-up, checkpoints, state transfer, crash recovery, readmission after
-//! a disk loss.
+//! No event fails, blocks or panics. This file dispatches events, admits requests and delivers decisions.
+//! `replica/state.rs` and `replica/state/` hold the replica's data. The rest of `replica/` has one file for each
+//! sub-protocol: ordering, early proposals, limits on client ids, deadlines, leader timeout, synchronization,
+//! retransmission, hand-over, catch-up, checkpoints, state transfer, crash recovery, readmission after a disk loss.
 
 mod catch_up;
 mod checkpoints;
@@ -12,127 +11,38 @@ mod deadlines;
 mod dropped;
 mod early_proposals;
 mod hand_over;
-mod history;
-mod instance;
 mod leader_timeout;
 mod ordering;
-mod pending;
 mod pipeline;
 mod promises;
 mod readmission;
 mod recovery;
 mod repair;
 mod shares;
+mod state;
+mod stop_reason;
 mod synchronization;
 mod tentative;
 mod transfer;
 
-use std::collections::BTreeMap;
-
-pub use dropped::{DropReason, Dropped};
-pub use leader_timeout::StopReason;
-pub use pipeline::distance::LargeBatches;
-pub use readmission::Founding;
-pub use recovery::{Recovered, RecoveryError, Restored};
-
-use self::instance::{Instance, Instances};
-use self::pending::{Admission, Pending};
-use self::pipeline::distance::Distance;
-use crate::action::{Action, Answer, Decision, Misbehaviour, MisbehaviourKind, Recipients};
+pub use self::dropped::{DropReason, Dropped};
+pub use self::recovery::{Recovered, RecoveryError, Restored};
+pub use self::state::Replica;
+pub use self::state::distance::LargeBatches;
+use self::state::instance::{self, Instance};
+use self::state::pending::Admission;
+pub use self::state::readmission::Founding;
+pub use self::stop_reason::StopReason;
+use crate::action::{Action, Answer, Decision};
 use crate::event::Event;
 use crate::id::{Client, Digest, Epoch, InstanceId, Regency, ReplicaId, SessionId, Time};
-use crate::limits::Limits;
 use crate::message::{Message, Status};
-use crate::quorum::View;
 use crate::record::{Decided, Record};
 use crate::request::Request;
 use crate::seal::Sealed;
-use crate::sessions::{RequestState, Sessions};
-
-/// A replica of an ordering group.
-#[derive(Debug)]
-pub struct Replica {
-    me: ReplicaId,
-    view: View,
-    limits: Limits,
-    regencies: synchronization::Regencies,
-    /// The last delivered instance.
-    delivered: InstanceId,
-    /// The proofs of the last deliveries.
-    history: history::History,
-    instances: Instances,
-    pending: Pending,
-    ahead: tentative::Ahead,
-    sessions: Sessions,
-    peers: BTreeMap<ReplicaId, catch_up::PeerState>,
-    catch_up: catch_up::CatchUp,
-    fetching: repair::Fetching,
-    leader_timeout: leader_timeout::LeaderTimeout,
-    deadlines: deadlines::Deadlines,
-    distance: Distance,
-    shares: shares::Shares,
-    pipeline: pipeline::Pipeline,
-    early_proposals: early_proposals::EarlyProposals,
-    checkpoints: checkpoints::Checkpoints,
-    transfer: transfer::Transfer,
-    readmission: readmission::Readmission,
-    promises: promises::Promises,
-    hand_overs: hand_over::HandOvers,
-    status_due: Time,
-    /// When a client session ended whose requests are still in the pool of pending requests. `None` if there is no such
-    /// session.
-    ended_at: Option<Time>,
-    /// The last delivered instance and the regency at the time when the full request pool last dropped bodies that no
-    /// batch needs. No more can be dropped until either changes, so the pool is not searched again.
-    made_space_at: Option<(InstanceId, Regency)>,
-    /// The message of the last event with the reason, if the replica dropped that message. Only the host reads this
-    /// field.
-    dropped: Option<Dropped>,
-}
+use crate::sessions::RequestState;
 
 impl Replica {
-    /// A replica of a new group, with an empty history.
-    ///
-    /// # Panics
-    /// `me` is no member of the view, or a limit contradicts another: a mistake of the program, not of its input.
-    #[must_use]
-    pub fn new(me: ReplicaId, view: View, limits: Limits) -> Self {
-        assert!(view.has(me), "a replica is a member of its view");
-        assert!(limits.instances_open_max >= 1 && limits.batch_requests_max >= 1 && limits.checkpoint_interval >= 1);
-        assert!(limits.batch_requests_max <= crate::limits::BATCH_REQUESTS_MAX);
-        assert!(limits.instances_open_max <= crate::limits::INSTANCES_OPEN_MAX as u64);
-        Self {
-            sessions: Sessions::with_capacity(limits.session_window, view.clients_max()),
-            pending: Pending::new(me, limits.instances_open_max),
-            me,
-            view,
-            limits,
-            regencies: synchronization::Regencies::default(),
-            delivered: InstanceId(0),
-            history: history::History::default(),
-            instances: Instances::new(),
-            ahead: tentative::Ahead::default(),
-            peers: BTreeMap::new(),
-            catch_up: catch_up::CatchUp::default(),
-            fetching: repair::Fetching::default(),
-            leader_timeout: leader_timeout::LeaderTimeout::default(),
-            deadlines: deadlines::Deadlines::default(),
-            distance: Distance::default(),
-            shares: shares::Shares::default(),
-            pipeline: pipeline::Pipeline::default(),
-            early_proposals: early_proposals::EarlyProposals::default(),
-            checkpoints: checkpoints::Checkpoints::default(),
-            transfer: transfer::Transfer::default(),
-            readmission: readmission::Readmission::default(),
-            promises: promises::Promises::default(),
-            hand_overs: hand_over::HandOvers::default(),
-            status_due: Time(0),
-            ended_at: None,
-            made_space_at: None,
-            dropped: None,
-        }
-    }
-
     /// Handles one event and appends the resulting actions, in order.
     pub fn handle(&mut self, now: Time, event: Event, actions: &mut Vec<Action>) {
         self.dropped = None;
@@ -502,12 +412,4 @@ impl Replica {
         let id = request.value().id;
         self.sessions.state_of(id) == RequestState::Fresh && self.sessions.reaches(id)
     }
-}
-
-pub(crate) fn report(replica: ReplicaId, kind: MisbehaviourKind, actions: &mut Vec<Action>) {
-    actions.push(Action::Report(Misbehaviour { replica, kind }));
-}
-
-pub(crate) fn send(to: ReplicaId, message: Message, actions: &mut Vec<Action>) {
-    actions.push(Action::Send(Recipients::One(to), message));
 }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use fabric_channel::filters;
 use fabric_proto::{ChannelId, Envelope, EnvelopeOutline};
 
-use super::{EnvelopeReject, admit_envelope};
+use super::envelope::{EnvelopeReject, admit_envelope};
 
 /// An ordinary envelope whose form has been checked, so that it is known to decode.
 #[derive(Debug)]

@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use mod_smart::limits::STATE_CHUNK_BYTES;
 
-use super::EnvelopeDigest;
+use super::digest::EnvelopeDigest;
 use crate::limits::{PAGE_DIGESTS, RUN_DIGESTS_MIN};
 
 #[derive(Clone, Debug, Default)]

@@ -3,8 +3,9 @@
 use fabric_proto::ChannelId;
 use mod_smart::{ReplicaId, Voters};
 
+use super::state::Ordering;
 use crate::closing::{Closing, Closings};
-use crate::ordering::{Ordering, Stretch};
+use crate::opening::Stretch;
 
 impl Ordering {
     /// The names under which this group has closed a chain, or has votes to do so.

@@ -5,13 +5,14 @@
 //! linked.
 
 use bytes::Bytes;
+use fabric_proto::ChannelId;
 use fabric_proto::block::data_hash;
 use mod_smart::{Client, InstanceId};
 
-use super::{Note, Ordering, skip};
+use super::state::Ordering;
 use crate::command::{self, Command};
 use crate::ordered::EnvelopeDigest;
-use crate::output::{Output, SkipReason};
+use crate::output::{Output, SkipReason, skip};
 
 /// The execution of one decision. Blocks are cut without their hashes, so each chain's last header hash is right again
 /// only after [`Self::finish`].
@@ -24,6 +25,10 @@ pub struct Execution<'a> {
     /// The position in `out` from which on the blocks still lack their hashes.
     linked: usize,
 }
+
+/// A callback that gets the channel and the digest of each ordinary envelope that is ordered, or skipped as a
+/// duplicate.
+pub type Note<'a> = dyn FnMut(&ChannelId, EnvelopeDigest) + 'a;
 
 impl Ordering {
     /// Begins to execute what instance `at` ordered. The results are appended to `out`.

@@ -4,8 +4,8 @@ use std::fmt::{self, Write};
 
 use fabric_channel::Policy;
 
-use super::Stops;
 use super::consenters::{ValidatedConsenters, name};
+use super::stops::Stops;
 
 /// Refuses an update after which the consenters' signatures certainly cannot make a block valid. The update passes if
 /// that was so before too, and it neither costs them their quorum nor increases the number of missing signers.

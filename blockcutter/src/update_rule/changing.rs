@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use fabric_channel::config_tree::Group;
 use fabric_channel::{ChannelConfig, ConfigContent, Policy, PolicyTree, filters};
 
-use super::Stops;
 use super::certifying::describe;
 use super::consenters::{ValidatedConsenter, ValidatedConsenters, validate};
+use super::stops::Stops;
 
 /// Refuses an update after which nobody could change or read the channel, unless that was so before.
 pub fn check_update(current: &ChannelConfig, next: &ChannelConfig) -> Result<(), Stops> {

@@ -4,7 +4,7 @@ use fabric_channel::{ChannelConfig, Consenter, Identity, IdentityError};
 use mod_smart::settings::{GroupSettings, PLAIN};
 use mod_smart::{GroupId, ReplicaId, View, Voters};
 
-use super::Signers;
+use super::signers::Signers;
 
 /// Some or all consenters of a configuration, each with the result of validating its block signing identity.
 #[derive(Clone)]

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use fabric_channel::{ChannelConfig, Consenter};
 
-use super::Stops;
+use super::stops::Stops;
 
 /// An orderer endpoint, as one organisation lists it.
 pub struct Endpoint<'a> {

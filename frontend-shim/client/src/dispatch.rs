@@ -15,7 +15,9 @@
 //! this frontend runs in has ordered it. If that takes too long the envelope is submitted, and from then on the
 //! protocol ensures that it is ordered. Only a node that lags behind the group gives the envelope up instead.
 
+mod amount;
 mod backoff;
+mod envelope;
 mod forwarding;
 mod gathering;
 mod lag;
@@ -33,7 +35,9 @@ use std::time::{Duration, Instant};
 use fabric_proto::ChannelId;
 use mod_smart::{Digest, InstanceId, ReplicaId, Voters};
 
+pub use self::amount::{Amount, OpenBlock};
 use self::backoff::Backoff;
+pub use self::envelope::{Envelope, EnvelopeDigest, Source};
 use self::forwarding::Forwarding;
 use self::gathering::Gathering;
 use self::lag::Lag;
@@ -46,21 +50,6 @@ use crate::limits::{
     ANNOUNCED_BYTES_MIN, ANNOUNCED_ENVELOPES_MAX, DISPATCH_TIMEOUT_DECISIONS, DISPATCH_TIMEOUT_FOR_SIZE_MAX,
     DISPATCH_TIMEOUT_MAX, DISPATCH_TIMEOUT_MIN, DISPATCH_TIMEOUT_PER_MIB, GATHER_MAX, RECENT_ENVELOPES, WAIT_MAX,
 };
-
-/// SHA-256 of the bytes of an envelope.
-pub type EnvelopeDigest = [u8; 32];
-
-/// Identifies one pair of client connection and channel. The numbers should be spread evenly, like hashes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Source(pub u64);
-
-/// An admitted envelope, together with the client that waits for its answer.
-pub trait Envelope {
-    /// The channel that the envelope is for.
-    fn channel(&self) -> &ChannelId;
-    /// The size of the envelope.
-    fn bytes(&self) -> usize;
-}
 
 /// Carries out the dispatcher's decisions. Every envelope that enters the dispatcher leaves it exactly once: submitted,
 /// acknowledged or given up.
@@ -107,24 +96,6 @@ pub enum Leader {
     },
     /// The leader is being replaced, or out of reach.
     Unknown,
-}
-
-/// A number of envelopes and their size.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Amount {
-    pub envelopes: usize,
-    pub bytes: usize,
-}
-
-/// The block that a channel's next envelope will enter.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct OpenBlock {
-    /// The envelopes that the block already holds.
-    pub content: Amount,
-    /// The number of envelopes, or the size, at which the block is cut.
-    pub capacity: Amount,
-    /// The channel's batch timeout.
-    pub timeout: Duration,
 }
 
 /// Decides for each envelope at a node's own frontend whether to submit it, forward it to the leader, or wait for
@@ -658,24 +629,6 @@ impl<E: Envelope> Dispatcher<E> {
             self.forwarding.on_submitted(*last, now);
             outlet.submit_batch(batch);
         }
-    }
-}
-
-impl Amount {
-    /// One envelope of this length.
-    #[must_use]
-    pub const fn one(bytes: usize) -> Self {
-        Self { envelopes: 1, bytes }
-    }
-
-    const fn add(&mut self, other: Self) {
-        self.envelopes += other.envelopes;
-        self.bytes += other.bytes;
-    }
-
-    const fn subtract(&mut self, other: Self) {
-        self.envelopes = self.envelopes.saturating_sub(other.envelopes);
-        self.bytes = self.bytes.saturating_sub(other.bytes);
     }
 }
 

@@ -6,15 +6,15 @@
 //! It then fetches the first blocks that the [`Attempt`] names, until other sources confirm one. Up to `f` sources may
 //! lie.
 
+mod consenter_addresses;
 #[cfg(test)]
 mod tests;
-mod witnesses;
 
 use std::collections::VecDeque;
 use std::fmt::Display;
 use std::time::{Duration, Instant};
 
-pub use self::witnesses::ConsenterAddresses;
+pub use self::consenter_addresses::ConsenterAddresses;
 
 /// The search for a later first block, for a ledger whose next block the orderers may have pruned.
 #[derive(Debug)]
@@ -33,7 +33,7 @@ pub type Claim<'a> = (&'a str, Option<u64>);
 /// the orderers have each named their first.
 #[derive(Debug)]
 pub struct Attempt<'a> {
-    witnesses: &'a ConsenterAddresses,
+    consenters: &'a ConsenterAddresses,
     /// The numbers of the blocks at which the ledger could continue, lowest first, each with the orderer that has the
     /// block.
     starts: VecDeque<(u64, &'a str)>,
@@ -59,20 +59,20 @@ impl LateStart {
     pub fn on_claims<'a>(
         &mut self,
         now: Instant,
-        witnesses: &'a ConsenterAddresses,
+        consenters: &'a ConsenterAddresses,
         claims: &[Claim<'a>],
     ) -> Attempt<'a> {
-        let (starts, obstacles) = match self.starts(now, witnesses, claims) {
+        let (starts, obstacles) = match self.starts(now, consenters, claims) {
             Ok(starts) => (starts, Vec::new()),
             Err(obstacle) => (VecDeque::new(), vec![obstacle]),
         };
-        Attempt { witnesses, starts, obstacles }
+        Attempt { consenters, starts, obstacles }
     }
 
     fn starts<'a>(
         &mut self,
         now: Instant,
-        witnesses: &ConsenterAddresses,
+        consenters: &ConsenterAddresses,
         claims: &[Claim<'a>],
     ) -> Result<VecDeque<(u64, &'a str)>, String> {
         let (mut pruned, mut others) = (Vec::new(), Vec::new());
@@ -87,9 +87,9 @@ impl LateStart {
         let Some(&(lowest, _)) = pruned.first() else { return Ok(VecDeque::new()) };
         // Whether a correct orderer is among those that claim to have pruned every block below `first`.
         let is_reached =
-            |first: u64| witnesses.include_correct(pruned.iter().filter(|it| it.0 >= first).map(|it| it.1));
+            |first: u64| consenters.include_correct(pruned.iter().filter(|it| it.0 >= first).map(|it| it.1));
         if !is_reached(lowest) {
-            return Err(format!("they count for at most {} consenters, who may be faulty", witnesses.faults()));
+            return Err(format!("they count for at most {} consenters, who may be faulty", consenters.faults()));
         }
         let is_overdue = now.duration_since(*self.pruned_since.insert(since.unwrap_or(now))) >= TIMEOUT;
         if !is_overdue && !others.is_empty() {
@@ -113,7 +113,7 @@ impl<'a> Attempt<'a> {
     /// Whether the ledger may continue with the first blocks that the orderer `source` has kept after pruning.
     /// `confirming` are the orderers that have equal blocks, and must include a correct one.
     pub fn may_begin<'b>(&mut self, source: &str, confirming: impl IntoIterator<Item = &'b str>) -> bool {
-        let is_confirmed = self.witnesses.include_correct(confirming);
+        let is_confirmed = self.consenters.include_correct(confirming);
         if !is_confirmed {
             self.on_failed(source, "too few other orderers confirm its blocks");
         }

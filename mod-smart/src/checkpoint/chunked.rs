@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
-use super::{Manifest, digest_of_parts, join_pieces};
+use super::layout::join_pieces;
+use super::manifest::{Manifest, digest_of_parts};
 use crate::codec::{CodecError, Writer};
 use crate::id::Digest;
 use crate::limits::{STATE_CHUNK_BYTES, STATE_CHUNKS_MAX};

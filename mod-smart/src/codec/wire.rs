@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::{CodecError, Reader, Writer};
+use super::primitives::{CodecError, Reader, Writer};
 
 /// A type with exactly one binary encoding.
 pub(crate) trait Wire: Sized {
@@ -11,7 +11,7 @@ pub(crate) trait Wire: Sized {
 }
 
 /// The encoding of a field whose type does not determine it. No `Vec` is [`Wire`], so every list must name its bound.
-pub(super) trait Format<T> {
+pub(crate) trait Format<T> {
     fn write(&self, value: &T, writer: &mut Writer);
     fn read(&self, reader: &mut Reader) -> Result<T, CodecError>;
 }
@@ -87,7 +87,7 @@ macro_rules! numbers {
     )+};
 }
 
-pub(super) use {enums, read_field, structs, write_field};
+pub(crate) use {enums, read_field, structs, write_field};
 
 numbers!(u16, u32, u64, bool);
 
@@ -113,9 +113,9 @@ impl<A: Wire, B: Wire> Wire for (A, B) {
 }
 
 /// The encoding of a list: a count, then the members. The bounds are those of [`Reader::list`].
-pub(super) struct List {
-    pub(super) count_max: usize,
-    pub(super) member_bytes_min: usize,
+pub(crate) struct List {
+    pub(crate) count_max: usize,
+    pub(crate) member_bytes_min: usize,
 }
 
 impl<T: Wire> Format<Vec<T>> for List {
@@ -130,8 +130,8 @@ impl<T: Wire> Format<Vec<T>> for List {
 }
 
 /// The encoding of a bounded byte string: a length, then that many bytes.
-pub(super) struct Blob {
-    pub(super) bytes_max: usize,
+pub(crate) struct Blob {
+    pub(crate) bytes_max: usize,
 }
 
 impl Format<Bytes> for Blob {

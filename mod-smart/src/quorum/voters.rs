@@ -1,7 +1,9 @@
 //! A compact set of replica ids, for counting votes.
 
 use crate::id::ReplicaId;
-use crate::quorum::REPLICAS_MAX;
+
+/// Most replicas a view can have; a [`Voters`] set is a bit mask of this width.
+pub const REPLICAS_MAX: usize = 128;
 
 /// A set of replicas, stored as a bit mask.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]

@@ -6,63 +6,15 @@
 //! never postpone that beyond a fixed limit. The others fetch what is offered, and so come to offer it themselves
 //! (docs/internals/liveness.md#deadlines).
 
-use super::Replica;
-use super::leader_timeout::{StopReason, Work};
 use super::shares::Offer;
+use super::state::Replica;
+use super::state::deadlines::Owed;
+use super::state::pace::Work;
+use super::stop_reason::StopReason;
 use crate::action::{Action, Recipients};
-use crate::id::{Client, Digest, InstanceId, RequestId, Time};
+use crate::id::{Client, Digest, RequestId, Time};
 use crate::message::Message;
 use crate::sessions::RequestState;
-
-/// The overdue requests that this replica has announced to the others (its *offer*), with the leader's deadline for
-/// ordering them. One offer is open at a time.
-#[derive(Debug, Default)]
-pub(super) struct Deadlines {
-    /// The overdue requests that this replica has announced to the others and that may still be unordered. They stay
-    /// announced across leader changes.
-    offer: Vec<(RequestId, Digest)>,
-    /// The total size of the overdue requests that this replica has announced. The leader may have to fetch them all,
-    /// and gets more time for that.
-    bytes: usize,
-    /// Whether enough acknowledged requests to fill an instance were overdue when this replica last announced its
-    /// overdue requests.
-    had_backlog: bool,
-    /// The overdue requests that this replica could not announce, and when, because it may announce requests of only a
-    /// few clients in a period (`shares.rs`). Each was the next request of its client. So a correct leader that these
-    /// clients reach orders them all in one round over its clients.
-    left_out: (Vec<Digest>, Time),
-    owed: Option<Owed>,
-    /// When this replica was last due to announce its overdue requests to the others.
-    offered: Option<Time>,
-    /// The time from which a request's waiting counts against the current leader.
-    counts_from: Time,
-}
-
-/// The current leader's obligation to order the overdue requests that this replica has announced.
-#[derive(Clone, Copy, Debug)]
-struct Owed {
-    since: Time,
-    /// The last instance that the group had delivered when this replica announced the overdue requests to the current
-    /// leader.
-    delivered: InstanceId,
-    /// Set if this replica lagged when the leader's time ran out: the instance that the others had delivered then. The
-    /// request for a leader change waits until that instance is delivered here, because the overdue requests may be in
-    /// those decisions. Set only once, because a leader can cause ever new lags.
-    deferred_until: Option<InstanceId>,
-}
-
-impl Deadlines {
-    /// Gives the leader a full timeout again. Called when the replica starts, enters a regency or begins to vote.
-    pub(super) fn restart(&mut self, now: Time) {
-        (self.owed, self.counts_from) = (None, now);
-        self.left_out.0.clear();
-    }
-
-    /// Since when the leader has been obliged to order the overdue requests that this replica has announced.
-    pub(super) fn owed_since(&self) -> Option<Time> {
-        self.owed.map(|owed| owed.since)
-    }
-}
 
 impl Replica {
     pub(super) fn request_deadline(&self) -> Option<Time> {

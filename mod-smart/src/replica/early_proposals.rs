@@ -11,49 +11,14 @@
 //! early proposal is not an `Action`, so a host that does not ask for early proposals still sends nothing before the
 //! records that precede it are durable.
 
-use super::Replica;
-use super::leader_timeout::StopReason;
+use super::state::Replica;
+use super::state::early_proposals::Resignation;
+use super::stop_reason::StopReason;
 use crate::action::{Action, Recipients};
 use crate::certificate::{SignedVote, VoteKind};
 use crate::id::{InstanceId, Regency, ReplicaId, Time};
 use crate::message::{Message, Propose, Status};
 use crate::record::Record;
-
-/// The leader's state for sending proposals before its journal has made them durable.
-#[derive(Debug, Default)]
-pub(crate) struct EarlyProposals {
-    is_enabled: bool,
-    resignation: Resignation,
-    /// The proposals that may be sent before they are durable, and that the host has not taken yet: at most one for
-    /// each instance that the last events opened.
-    unsent: Vec<Propose>,
-}
-
-/// The state of the leader's resignation: a journalled STOP that takes effect only if the leader restarts.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Resignation {
-    /// The journal holds no record that makes this leader resign after a restart, so every proposal is durable before
-    /// it is sent.
-    #[default]
-    None,
-    /// The record that makes this leader resign after a restart is journalled before the leader's WRITE in this
-    /// instance, so it is durable once that vote comes back.
-    Written(InstanceId),
-    /// The record that makes this leader resign after a restart is durable, so proposals may be sent before they are on
-    /// disk.
-    Durable,
-    /// The leader has restarted and may have forgotten proposals that it sent. It proposes nothing more in this
-    /// regency.
-    InForce,
-}
-
-impl EarlyProposals {
-    /// Returns to sending only durable proposals, on entering a regency. Nothing has been proposed there yet, so a
-    /// restart needs no resignation.
-    pub(crate) const fn entered(&mut self) {
-        self.resignation = Resignation::None;
-    }
-}
 
 impl Replica {
     /// Lets this replica propose before its journal is synced. The host must then call

@@ -7,18 +7,10 @@
 //! A leader is replaced if it is slow on average over many instances. Two slow leaders could avoid that measurement for
 //! ever by handing over to each other, so hand-overs are rate-limited for each leader.
 
-use std::collections::BTreeMap;
-
-use super::Replica;
-use super::leader_timeout::StopReason;
+use super::state::Replica;
+use super::stop_reason::StopReason;
 use crate::action::Action;
 use crate::id::{Regency, ReplicaId, Time};
-
-/// When this replica last accepted a hand-over of leadership from each leader, for the rate limit.
-#[derive(Debug, Default)]
-pub(crate) struct HandOvers {
-    accepted_at: BTreeMap<ReplicaId, Time>,
-}
 
 impl Replica {
     /// Handles a delivered command in which the leader of `regency` asks that `to` lead instead.

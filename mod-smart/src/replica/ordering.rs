@@ -5,9 +5,9 @@
 use std::collections::BTreeSet;
 
 use super::dropped::{DropReason, Handled, drop_if};
-use super::instance::Progress;
-use super::{Replica, report};
-use crate::action::{Action, MisbehaviourKind, Recipients, Statement};
+use super::state::Replica;
+use super::state::instance::Progress;
+use crate::action::{Action, MisbehaviourKind, Recipients, Statement, report};
 use crate::certificate::{Proof, SignedVote, Vote, VoteKind};
 use crate::id::{Digest, InstanceId, ReplicaId, Time};
 use crate::limits::BATCH_REQUESTS_MAX;

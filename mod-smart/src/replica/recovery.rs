@@ -8,10 +8,11 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::pending::Admission;
-use super::readmission::{Founding, Readmission};
-use super::synchronization::{Asked, Regencies};
-use super::{LargeBatches, Replica};
+use super::state::Replica;
+use super::state::distance::LargeBatches;
+use super::state::pending::Admission;
+use super::state::readmission::{Founding, Readmission};
+use super::state::regencies::{Asked, Regencies};
 use crate::action::{Action, Recipients, Statement};
 use crate::certificate::{Vote, VoteKind, WriteCertificate};
 use crate::checkpoint::{Manifest, StableCheckpoint};

@@ -5,10 +5,10 @@
 use std::collections::BTreeSet;
 
 use super::dropped::{DropReason, Handled, drop_if};
-use super::leader_timeout::StopReason;
-use super::pending::Admission;
-use super::{Replica, send};
-use crate::action::{Action, Recipients};
+use super::state::Replica;
+use super::state::pending::Admission;
+use super::stop_reason::StopReason;
+use crate::action::{Action, Recipients, send};
 use crate::id::{Digest, Epoch, InstanceId, ReplicaId, Time};
 use crate::limits::{BATCH_REQUESTS_MAX, BODIES_PER_MESSAGE_BYTES_MAX, BODIES_SERVED_BYTES_MAX, REPAIRS_MAX};
 use crate::message::{Message, Propose, Status};
@@ -17,21 +17,6 @@ use crate::record::Record;
 use crate::request::Request;
 use crate::seal::Sealed;
 use crate::selection::Binding;
-
-/// The timer and the replicas asked, for fetching the request bodies that open proposals lack.
-#[derive(Debug, Default)]
-pub(crate) struct Fetching {
-    due: Option<Time>,
-    asked: Voters,
-    /// Whether the first fetch is being delayed, because the bodies may be about to arrive from their clients.
-    is_delayed: bool,
-}
-
-impl Fetching {
-    pub(crate) const fn deadline(&self) -> Option<Time> {
-        self.due
-    }
-}
 
 impl Replica {
     /// Called when the link to a peer is up. Sends a STATUS, so that the peer can resend what this replica lacks and

@@ -6,44 +6,17 @@
 //! than a leader accepts from it, and a correct leader orders fewer than its followers allow
 //! (docs/internals/liveness.md#shares).
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
-
-use super::Replica;
 use super::dropped::{DropReason, drop_if};
-use super::pending::{Admission, Candidate, Lane, Selection};
+use super::state::Replica;
+use super::state::pending::Admission;
+use super::state::pending::fairness::{Candidate, Selection};
+use super::state::shares::period;
 use crate::id::{Client, Digest, InstanceId, ReplicaId, RequestId, Time};
 use crate::limits::Limits;
 use crate::quorum::View;
 use crate::request::Request;
 use crate::seal::Sealed;
 use crate::sessions::Sessions;
-
-/// The client ids under which each member has brought requests in the current rate-limit period.
-#[derive(Debug, Default)]
-pub(super) struct Shares {
-    /// The ids of this replica's own clients whose requests it has announced as overdue in this period.
-    offered: Names,
-    /// The client ids under which this replica has announced other members' or fetched requests as overdue, for each
-    /// queue of the pool.
-    passed_on: BTreeMap<Lane, Names>,
-    /// The client ids under which this replica, as leader, has proposed other members' or fetched requests, for each
-    /// queue of the pool.
-    proposed: BTreeMap<Lane, Names>,
-    /// The client ids in the leader's batches whose requests no client submitted to this replica. The leader may have
-    /// made them up.
-    ordered: Names,
-    /// If the leader has ordered requests under too many client ids that it may have made up: until when it is blamed
-    /// for client sessions that end.
-    blamed_until: Time,
-}
-
-/// The client ids that were used in the current rate-limit period.
-#[derive(Debug, Default)]
-struct Names {
-    until: Time,
-    used: BTreeSet<Client>,
-}
 
 /// The overdue requests that this replica is about to announce to the others.
 pub(super) struct Offer {
@@ -52,29 +25,6 @@ pub(super) struct Offer {
     /// The next request of each client that has waited too long, but was left out because the limit on client ids in
     /// this period is reached.
     pub(super) left_out: Vec<Digest>,
-}
-
-impl Shares {
-    pub(super) fn entered(&mut self) {
-        (self.ordered, self.blamed_until) = (Names::default(), Time(0));
-    }
-
-    /// Whether to replace the leader if a client's session is evicted now, because the leader has lately ordered
-    /// requests under too many unknown client ids. Those ids prove nothing by themselves, because their clients may not
-    /// have reached this replica yet.
-    pub(super) fn blames_leader(&self, now: Time) -> bool {
-        now < self.blamed_until
-    }
-}
-
-impl Names {
-    /// Counts the client id `name` as used in this period. Returns `false` if that would make more than `most` ids.
-    fn take(&mut self, name: Client, most: usize, now: Time, view: &View) -> bool {
-        if now >= self.until {
-            *self = Self { until: now.after(period(view)), used: BTreeSet::new() };
-        }
-        self.used.contains(&name) || self.used.len() < most && self.used.insert(name)
-    }
 }
 
 impl Replica {
@@ -154,11 +104,6 @@ impl Replica {
 /// members.
 fn is_charged(name: Client, sessions: &Sessions, view: &View) -> bool {
     sessions.is_full() && matches!(name, Client::Frontend(_)) && view.has_writes() && view.f() > 0
-}
-
-/// The period over which the limits on client ids apply. It is longer in a group that tolerates more faulty members.
-fn period(view: &View) -> Duration {
-    Duration::from_secs(view.f() as u64)
 }
 
 /// For how many client ids a member may bring requests in one rate-limit period. That is twice what a correct member

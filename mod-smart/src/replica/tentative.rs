@@ -10,24 +10,12 @@
 //! No SYNC has carried the instance over, because a Fabric peer sees no regency and would combine signatures of several
 //! regencies over equal bytes.
 
-use std::collections::VecDeque;
-
-use super::Replica;
+use super::state::Replica;
+use super::state::tentative::Ahead;
 use crate::action::{Action, Tentative};
 use crate::id::{Digest, InstanceId, Regency};
 use crate::request::Request;
 use crate::seal::Sealed;
-use crate::sessions::Sessions;
-
-/// The batches that are delivered tentatively but not decided yet.
-#[derive(Debug, Default)]
-pub(crate) struct Ahead {
-    /// The digests of the tentatively delivered batches, in instance order, the first one right after the last
-    /// delivered instance.
-    batches: VecDeque<(InstanceId, Digest)>,
-    /// The client sessions after the last tentative batch. `None` before the first such batch, and after a rollback.
-    sessions: Option<Sessions>,
-}
 
 impl Replica {
     /// Gives the application, for speculative execution, the batches that have a WRITE quorum in the current regency.

@@ -8,52 +8,21 @@
 //!
 //! A host that keeps chunks by their digests is asked first, so that only the difference is fetched.
 
-mod incoming;
-
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use self::incoming::{Checked, Incoming};
 use super::dropped::{DropReason, Handled, drop_if};
-use super::{Replica, report, send};
-use crate::action::{Action, MisbehaviourKind};
+use super::state::Replica;
+use super::state::incoming::{Checked, Incoming};
+use super::state::tentative::Ahead;
+use super::state::transfer::Installing;
+use crate::action::{Action, MisbehaviourKind, report, send};
 use crate::checkpoint::{Manifest, StableCheckpoint, join_pieces, split_chunks};
 use crate::id::{Digest, InstanceId, ReplicaId, Time};
 use crate::limits::CHUNKS_SERVED_MAX;
 use crate::message::Message;
-use crate::quorum::View;
 use crate::sessions::Sessions;
-
-/// The state transfer in progress, if any.
-#[derive(Debug, Default)]
-pub(crate) struct Transfer {
-    incoming: Option<Incoming>,
-    installing: Option<Installing>,
-    /// The last state that was installed since this replica started.
-    installed: Option<InstanceId>,
-    /// Whether a transfer first looks for chunks in the local states: see [`Replica::enable_chunk_reuse`].
-    reuses_chunks: bool,
-}
-
-/// A completely transferred state that the host is making durable.
-#[derive(Debug)]
-struct Installing {
-    checkpoint: StableCheckpoint,
-    manifest: Manifest,
-    sessions: Sessions,
-}
-
-impl Transfer {
-    pub(crate) fn deadline(&self) -> Option<Time> {
-        self.incoming.as_ref().map(Incoming::deadline)
-    }
-
-    /// Whether the transfer is advancing, so that asking for decisions would gain nothing.
-    pub(crate) fn is_progressing(&self, now: Time, view: &View) -> bool {
-        self.installing.is_some() || self.incoming.as_ref().is_some_and(|incoming| incoming.is_progressing(now, view))
-    }
-}
 
 impl Replica {
     /// Makes a state transfer fetch only the chunks that are not here, and never copy the state as a whole. The host
@@ -210,7 +179,7 @@ impl Replica {
             return;
         };
         self.retract(actions);
-        self.ahead = super::tentative::Ahead::default();
+        self.ahead = Ahead::default();
         self.transfer.installing = Some(Installing { checkpoint: checkpoint.clone(), manifest, sessions: windows });
         actions.push(if self.transfer.reuses_chunks {
             Action::InstallPieces { checkpoint, sessions, pieces }

@@ -16,7 +16,6 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-pub use self::settling::{Misfit, Settled};
 use crate::limits::{INSTANCES_OPEN_MAX, Limits};
 
 /// What a faulty member may do.
@@ -129,6 +128,39 @@ pub const PLAIN: GroupSettings = GroupSettings {
     window: 1,
     tentative: false,
 };
+
+/// Why the voting weights in the settings cannot be used with a group's members.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Misfit {
+    /// The voting weights are made for a different number of members.
+    #[error(
+        "delta {delta} with {heavy} heavy consenters is for {expected} consenters (f = {faults}), and there are {actual}"
+    )]
+    Size {
+        /// The setting `delta`: how many members there should be beyond the minimum for `f`.
+        delta: usize,
+        /// The number of members that are given the greater voting weight.
+        heavy: usize,
+        /// The number of faults, `f`, that the voting weights imply.
+        faults: usize,
+        /// The number of members that the voting weights require.
+        expected: usize,
+        /// The number of members that the group has.
+        actual: usize,
+    },
+    /// An id that is given the greater voting weight belongs to no member.
+    #[error("heavy names consenter {0}, which is none of them")]
+    NoMember(u32),
+}
+
+/// The result of fitting the written settings to a group's members.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Settled {
+    /// The settings in force, in their canonical form for these members.
+    pub in_force: GroupSettings,
+    /// Why the configured voting weights were dropped, if they were. All members then weigh the same.
+    pub misfit: Option<Misfit>,
+}
 
 impl Default for GroupSettings {
     fn default() -> Self {

@@ -2,42 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use super::{FaultModel, GroupSettings};
+use super::{FaultModel, GroupSettings, Misfit, Settled};
 use crate::id::{GroupId, ReplicaId};
 use crate::quorum::{REPLICAS_MAX, View, ViewError, Voters};
-
-/// Why the voting weights in the settings cannot be used with a group's members.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Misfit {
-    /// The voting weights are made for a different number of members.
-    #[error(
-        "delta {delta} with {heavy} heavy consenters is for {expected} consenters (f = {faults}), and there are {actual}"
-    )]
-    Size {
-        /// The setting `delta`: how many members there should be beyond the minimum for `f`.
-        delta: usize,
-        /// The number of members that are given the greater voting weight.
-        heavy: usize,
-        /// The number of faults, `f`, that the voting weights imply.
-        faults: usize,
-        /// The number of members that the voting weights require.
-        expected: usize,
-        /// The number of members that the group has.
-        actual: usize,
-    },
-    /// An id that is given the greater voting weight belongs to no member.
-    #[error("heavy names consenter {0}, which is none of them")]
-    NoMember(u32),
-}
-
-/// The result of fitting the written settings to a group's members.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Settled {
-    /// The settings in force, in their canonical form for these members.
-    pub in_force: GroupSettings,
-    /// Why the configured voting weights were dropped, if they were. All members then weigh the same.
-    pub misfit: Option<Misfit>,
-}
 
 impl GroupSettings {
     /// The settings in force for the members with these ids, in ascending order. Weights that do not fit them are

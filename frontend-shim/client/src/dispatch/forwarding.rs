@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 
 use mod_smart::ReplicaId;
 
-use super::EnvelopeDigest;
 use super::backoff::Backoff;
+use super::envelope::EnvelopeDigest;
 use super::traffic::Traffic;
 use crate::limits::{
     DISPATCH_TIMEOUT_MIN, ENVELOPE_OVERHEAD_BYTES, FORWARD_DECISION_MAX, FORWARD_LEADER_BYTES_PER_S,

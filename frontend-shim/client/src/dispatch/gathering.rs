@@ -9,8 +9,9 @@ use std::time::Instant;
 
 use fabric_proto::ChannelId;
 
+use super::amount::Amount;
+use super::envelope::{Envelope, EnvelopeDigest, Source};
 use super::traffic::Traffic;
-use super::{Amount, Envelope, EnvelopeDigest, Source};
 use crate::limits::{BATCH_BYTES_MAX, BATCH_ENVELOPES_MAX, GATHER_MAX, GATHER_QUIET};
 
 #[derive(Debug)]

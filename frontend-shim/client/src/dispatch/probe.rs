@@ -9,7 +9,7 @@ use std::time::Instant;
 
 use mod_smart::Digest;
 
-use super::{EnvelopeDigest, Source};
+use super::envelope::{EnvelopeDigest, Source};
 use crate::limits::{UNDER_WAY_MAX, WAIT_MAX};
 
 #[derive(Debug, Default)]

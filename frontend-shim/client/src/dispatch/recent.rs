@@ -3,7 +3,7 @@
 //! The cache is set-associative, and a full set evicts its oldest entry. So any entry may be lost, and a client that
 //! grinds digests can force that. A lost entry costs the cache's users only time.
 
-use super::EnvelopeDigest;
+use super::envelope::EnvelopeDigest;
 
 #[derive(Debug)]
 pub(super) struct Recent<V> {

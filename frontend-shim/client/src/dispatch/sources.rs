@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Instant;
 
 use super::backoff::Backoff;
-use super::{EnvelopeDigest, Source};
+use super::envelope::{EnvelopeDigest, Source};
 use crate::limits::SOURCES_MAX;
 
 #[derive(Debug, Default)]

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use fabric_proto::ChannelId;
 use mod_smart::Digest;
 
-use super::{Amount, OpenBlock};
+use super::amount::{Amount, OpenBlock};
 use crate::batching_delay::Latencies;
 use crate::limits::{DISPATCH_TIMEOUT_MAX, DISPATCH_TIMEOUT_MIN, GATHER_MAX, UNDER_WAY_MAX};
 

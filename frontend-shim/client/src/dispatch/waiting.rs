@@ -4,7 +4,7 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Instant;
 
-use super::{EnvelopeDigest, Source};
+use super::envelope::{EnvelopeDigest, Source};
 
 /// The waiting envelopes, indexed by digest and by age. The owner of this table must bound their total size.
 #[derive(Debug)]

@@ -11,42 +11,14 @@
 //! Once a regency has begun, only a waiting request can end it. So an idle replica that hears nothing from its leader
 //! has the host submit an empty request.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::StopReason;
 use crate::action::{Action, Recipients};
 use crate::id::{InstanceId, Regency, ReplicaId, Time};
 use crate::message::Message;
 use crate::quorum::Voters;
-use crate::replica::Replica;
-
-/// When this replica last heard from each peer, and which leaders it has reported as absent.
-#[derive(Debug, Default)]
-pub(super) struct Absence {
-    /// When this replica started. A peer's silence counts only from this time on.
-    pub(super) listens_since: Time,
-    heard: BTreeMap<ReplicaId, LastHeard>,
-    /// Whether this replica is reporting the leader of its current regency as absent, so that the group skips that
-    /// leader before it takes over.
-    pub(super) is_reporting: bool,
-    /// The leaders that this replica has reported as absent since its last delivery: at most `f`, each once.
-    pub(super) reported: Voters,
-    /// The last regency in which this idle replica tested a silent leader by submitting an empty request, and since
-    /// when that leader had been silent. Prevents a second test for the same silence.
-    tested: Option<(Regency, Time)>,
-}
-
-/// When a peer was last heard, and what its last STATUS said about leadership.
-#[derive(Debug, Default)]
-struct LastHeard {
-    at: Time,
-    /// The peer is non-voting after a disk loss, and does not ask for a leader change to be readmitted. It counts as
-    /// absent.
-    abstains: bool,
-    /// The regency whose leader the peer reports as absent.
-    reports: Option<Regency>,
-}
+use crate::replica::state::Replica;
+use crate::replica::stop_reason::StopReason;
 
 impl Replica {
     /// Records that `sender` is alive. Any message counts, even one that is dropped.

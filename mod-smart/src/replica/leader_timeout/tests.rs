@@ -3,11 +3,11 @@
 
 use std::time::Duration;
 
-use super::pace::{Measurement, Work};
 use crate::id::{GroupId, InstanceId, Regency, ReplicaId, Time};
 use crate::limits::Limits;
 use crate::quorum::View;
-use crate::replica::Replica;
+use crate::replica::state::Replica;
+use crate::replica::state::pace::{Measurement, Work};
 
 fn millis(millis: u64) -> Duration {
     Duration::from_millis(millis)

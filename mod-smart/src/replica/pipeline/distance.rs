@@ -6,25 +6,8 @@
 use std::time::Duration;
 
 use crate::id::ReplicaId;
-use crate::replica::Replica;
-
-/// Whether this replica accepts, or also proposes, batches above [`crate::Limits::batch_bytes_max`].
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub enum LargeBatches {
-    /// Batches above `batch_bytes_max` are invalid.
-    #[default]
-    Refused,
-    /// This replica votes for batches above `batch_bytes_max`. It proposes none, because other members may refuse them.
-    Accepted,
-    /// All members vote for batches above `batch_bytes_max`, so this replica proposes them if the round trip is long.
-    Proposed,
-}
-
-#[derive(Debug, Default)]
-pub(in crate::replica) struct Distance {
-    round_trip: Duration,
-    large_batches: LargeBatches,
-}
+use crate::replica::state::Replica;
+use crate::replica::state::distance::LargeBatches;
 
 impl Replica {
     /// Sets the group's round trip from the shortest recent round trip to each member that has been measured.

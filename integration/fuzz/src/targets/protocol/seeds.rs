@@ -1,6 +1,6 @@
 //! Seeds for the decoders of `mod-smart`, written byte by byte because only the core can collect certificates.
 //!
-//! The tags are those of `mod-smart/src/codec/table.rs`.
+//! The tags are those of `mod-smart/src/codec_table.rs`.
 
 use bytes::Bytes;
 use mod_smart::codec::Writer;

@@ -3,7 +3,7 @@
 //! The pool is bounded in bytes, and divided into [lanes](Lane). A request is *promised* (acknowledged) once its client
 //! was answered [`Answer::Held`].
 
-mod fairness;
+pub(crate) mod fairness;
 mod journal;
 mod ordered_bodies;
 mod orphans;
@@ -15,8 +15,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
-use self::fairness::Cursor;
-pub(crate) use self::fairness::{Candidate, Selection};
 use self::ordered_bodies::OrderedBodies;
 use crate::action::Answer;
 use crate::id::{Client, Digest, InstanceId, ReplicaId, RequestId, Sponsor, Time};
@@ -133,6 +131,10 @@ pub(crate) enum Admission {
     /// The next batch to be delivered needs the request. No bound applies, because only a delivery can free space.
     NeededNext,
 }
+
+/// Where the next round-robin over the pool's queues begins: at this queue or, if the flag is set, at the one after it.
+#[derive(Clone, Copy, Debug, Default)]
+struct Cursor(Option<(Lane, bool)>);
 
 impl Pending {
     /// An empty pool for a replica that runs up to `instances_open_max` instances at once.

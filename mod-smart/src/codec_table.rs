@@ -3,10 +3,10 @@
 //! Other releases send these bytes and journals hold them, so a row never changes and a tag is never reused.
 //! `tests/worlds/encoding.rs` compares the encodings with recorded bytes.
 
-use super::wire::{Blob, Format, List, Wire, enums, read_field, structs, write_field};
-use super::{CodecError, Reader, Writer};
 use crate::certificate::{Proof, SignedVote, Vote, VoteKind, Votes, WriteCertificate};
 use crate::checkpoint::{CheckpointVote, Manifest, SignedCheckpoint, StableCheckpoint};
+use crate::codec::wire::{Blob, Format, List, Wire, enums, read_field, structs, write_field};
+use crate::codec::{CodecError, Reader, Writer};
 use crate::id::{Client, Digest, Epoch, FrontendId, InstanceId, Regency, ReplicaId, RequestId, Sequence, SessionId};
 use crate::limits::{
     BATCH_REQUESTS_MAX, DECISIONS_PER_MESSAGE_MAX, INSTANCES_OPEN_MAX, STATE_CHUNK_BYTES, STATE_CHUNKS_MAX,

@@ -1,6 +1,7 @@
 //! Tests of the request pool.
 #![allow(clippy::unwrap_used)]
 
+use super::fairness::Selection;
 use super::*;
 use crate::id::{FrontendId, GroupId, Sequence, SessionId};
 use crate::seal::NoKey;

@@ -12,7 +12,7 @@ use crate::quorum::{View, Voters};
 
 /// A partly downloaded state. Every chunk is received, requested or missing.
 #[derive(Debug)]
-pub(super) struct Incoming {
+pub(crate) struct Incoming {
     checkpoint: StableCheckpoint,
     manifest: Manifest,
     chunks: BTreeMap<u32, Bytes>,
@@ -44,7 +44,7 @@ struct Helper {
 
 /// The result of checking a chunk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Checked {
+pub(crate) enum Checked {
     /// The chunk is a duplicate, or is wrong and was not requested from its sender.
     Unasked,
     /// The chunk does not match the manifest.
@@ -54,7 +54,7 @@ pub(super) enum Checked {
 }
 
 impl Incoming {
-    pub(super) fn new(now: Time, chunk_timeout: Duration, checkpoint: StableCheckpoint, manifest: Manifest) -> Self {
+    pub(crate) fn new(now: Time, chunk_timeout: Duration, checkpoint: StableCheckpoint, manifest: Manifest) -> Self {
         let missing = (0..manifest.chunks() as u32).collect();
         Self {
             checkpoint,
@@ -71,27 +71,27 @@ impl Incoming {
         }
     }
 
-    pub(super) const fn instance(&self) -> InstanceId {
+    pub(crate) const fn instance(&self) -> InstanceId {
         self.checkpoint.instance()
     }
 
-    pub(super) const fn deadline(&self) -> Time {
+    pub(crate) const fn deadline(&self) -> Time {
         self.due
     }
 
     /// Whether the host is searching for chunks, or a chunk arrived recently and a correct replica is left to ask.
     /// Faulty replicas alone could serve an outdated state as slowly as they like.
-    pub(super) fn is_progressing(&self, now: Time, view: &View) -> bool {
+    pub(crate) fn is_progressing(&self, now: Time, view: &View) -> bool {
         let has_helper = view.is_believable(self.useful().map(|(id, _)| id).collect());
         self.is_searching || has_helper && now < self.progress.after(self.chunk_timeout * STALL_TIMEOUTS)
     }
 
-    pub(super) fn is_complete(&self) -> bool {
+    pub(crate) fn is_complete(&self) -> bool {
         self.chunks.len() == self.manifest.chunks()
     }
 
     /// Fills in the missing chunks that are among the verified chunks in `known`, whatever their index in this state.
-    pub(super) fn reuse(&mut self, known: &BTreeMap<Digest, Bytes>) {
+    pub(crate) fn reuse(&mut self, known: &BTreeMap<Digest, Bytes>) {
         for (index, digest) in (0..).zip(self.manifest.digests()) {
             if let Some(chunk) = known.get(digest)
                 && self.missing.remove(&index)
@@ -107,32 +107,32 @@ impl Incoming {
     }
 
     /// Holds back all chunk requests until [`Self::end_search`]. Returns the digests that the host should look for.
-    pub(super) fn begin_search(&mut self) -> BTreeSet<Digest> {
+    pub(crate) fn begin_search(&mut self) -> BTreeSet<Digest> {
         self.is_searching = true;
         self.missing.iter().filter_map(|index| self.manifest.chunk(*index)).collect()
     }
 
     /// Takes the chunks that the host has found in its local states. The time that the search took does not count as a
     /// stall of the download.
-    pub(super) fn end_search(&mut self, now: Time, found: &BTreeMap<Digest, Bytes>) {
+    pub(crate) fn end_search(&mut self, now: Time, found: &BTreeMap<Digest, Bytes>) {
         self.reuse(found);
         self.is_searching = false;
         self.progress = now;
     }
 
     /// Adds a replica that has delivered the state's instance, and so may have the state.
-    pub(super) fn add_helper(&mut self, helper: ReplicaId) {
+    pub(crate) fn add_helper(&mut self, helper: ReplicaId) {
         self.helpers.entry(helper).or_default();
     }
 
     /// Resets the timeout count of a replica that has the state.
-    pub(super) fn reset_failures(&mut self, helper: ReplicaId) {
+    pub(crate) fn reset_failures(&mut self, helper: ReplicaId) {
         self.helpers.entry(helper).or_default().failures = 0;
     }
 
     /// Handles a replica that announces a newer checkpoint than the one being downloaded. If a chunk was requested from
     /// that replica, stops asking it and returns `true`.
-    pub(super) fn dismiss_if_asked(&mut self, helper: ReplicaId) -> bool {
+    pub(crate) fn dismiss_if_asked(&mut self, helper: ReplicaId) -> bool {
         let is_asked = self.asked.values().any(|(asked, _)| *asked == helper);
         if is_asked {
             self.dismiss(helper);
@@ -146,7 +146,7 @@ impl Incoming {
     }
 
     /// Stores a chunk if it matches the manifest. A wrong chunk that was requested proves its sender faulty.
-    pub(super) fn take(&mut self, now: Time, sender: ReplicaId, index: u32, chunk: Bytes) -> Checked {
+    pub(crate) fn take(&mut self, now: Time, sender: ReplicaId, index: u32, chunk: Bytes) -> Checked {
         let is_asked = self.asked.get(&index).is_some_and(|(helper, _)| *helper == sender);
         if !is_asked && !self.missing.contains(&index) && !self.asked.contains_key(&index) {
             return Checked::Unasked;
@@ -167,7 +167,7 @@ impl Incoming {
     }
 
     /// Cancels the chunk requests that have timed out.
-    pub(super) fn expire(&mut self, now: Time) {
+    pub(crate) fn expire(&mut self, now: Time) {
         let late: BTreeSet<ReplicaId> =
             self.asked.values().filter(|(_, until)| *until <= now).map(|(helper, _)| *helper).collect();
         for helper in late {
@@ -179,7 +179,7 @@ impl Incoming {
 
     /// The next chunk requests. The replicas with the fewest timeouts get a few requests each. Every other replica gets
     /// one, because a faulty one can be slow without a timeout.
-    pub(super) fn next_requests(&mut self, now: Time) -> Vec<(ReplicaId, u32)> {
+    pub(crate) fn next_requests(&mut self, now: Time) -> Vec<(ReplicaId, u32)> {
         let mut questions = Vec::new();
         let until = now.after(self.chunk_timeout);
         while !self.is_searching
@@ -196,7 +196,7 @@ impl Incoming {
     }
 
     /// Takes over the chunks of an `earlier` download whose state went out of date before it was complete.
-    pub(super) fn replace(&mut self, earlier: Self) {
+    pub(crate) fn replace(&mut self, earlier: Self) {
         self.reuse(&earlier.into_received());
         self.ask_several();
     }
@@ -204,13 +204,13 @@ impl Incoming {
     /// From now on, asks enough replicas for each of the last chunks that one of them is correct. Otherwise a faulty
     /// replica could hold back one chunk of each state until that state is out of date. A first transfer does not do
     /// this, because the repeated requests multiply the bytes of a small state.
-    pub(super) fn ask_several(&mut self) {
+    pub(crate) fn ask_several(&mut self) {
         self.asked_too = Some(BTreeMap::new());
     }
 
     /// The requests that ask further replicas for the outstanding chunks, once all are requested. Empty unless
     /// [`Self::ask_several`] was called.
-    pub(super) fn repeated_requests(&mut self, view: &View) -> Vec<(ReplicaId, u32)> {
+    pub(crate) fn repeated_requests(&mut self, view: &View) -> Vec<(ReplicaId, u32)> {
         let (useful, mut questions): (Voters, _) = (self.useful().map(|(id, _)| id).collect(), Vec::new());
         let Some(asked_too) = self.asked_too.as_mut().filter(|_| self.missing.is_empty()) else { return questions };
         for (index, (first, _)) in &self.asked {
@@ -247,7 +247,7 @@ impl Incoming {
     }
 
     /// The chunks of the complete state, with its certificate and manifest.
-    pub(super) fn into_state(self) -> (StableCheckpoint, Manifest, Vec<Bytes>) {
+    pub(crate) fn into_state(self) -> (StableCheckpoint, Manifest, Vec<Bytes>) {
         (self.checkpoint, self.manifest, self.chunks.into_values().collect())
     }
 }

@@ -2,16 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use super::{Lane, Pending, Waiting};
+use super::{Cursor, Lane, Pending, Waiting};
 use crate::id::{Client, Digest, ReplicaId, RequestId, Sponsor, Time};
 use crate::limits::Limits;
 use crate::request::Request;
 use crate::seal::Sealed;
 use crate::sessions::{RequestState, Sessions};
-
-/// Where the next round-robin over the pool's queues begins: at this queue or, if the flag is set, at the one after it.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Cursor(Option<(Lane, bool)>);
 
 /// A pending request that is next in line for a batch, or for an announcement of overdue requests.
 pub(crate) struct Candidate {
