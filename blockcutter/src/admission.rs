@@ -91,7 +91,7 @@ impl Rules {
     }
 
     /// Whether the group can order the command's envelopes, or this node can pass them on to a later group. If not,
-    /// their frontend has missed that the channel moved to other consenters or was closed, and must get no
+    /// their frontend has missed that the channel moved to another group or was closed, and must get no
     /// acknowledgement.
     ///
     /// `keeps` says whether the node still orders a moved channel in a later group. `has_left` says whether the node

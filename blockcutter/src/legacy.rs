@@ -20,7 +20,7 @@ impl Level {
         self < Self::FORGETTING
     }
 
-    /// Whether members read the block in every vote to open a channel, and not only in the vote that completes a quorum.
+    /// Whether members read the block in every vote to open a channel, not only in the vote that completes a quorum.
     pub(crate) fn reads_every_opening_vote(self) -> bool {
         self < Self::GUARDED
     }

@@ -85,9 +85,9 @@ pub struct Limits {
     /// when a message is half this far ahead, or half a checkpoint interval if that is less. The other half of the
     /// buffer holds what arrives during the catch-up, because nothing retransmits those messages.
     pub instances_early_max: u64,
-    /// How long a request waits before the replica announces it to every other, including the leader. After twice as
-    /// long the replica asks for a leader change (STOP). This is the floor of a timeout that adapts to measured
-    /// decision times.
+    /// How long a request waits before the replica announces it to every other replica, including the leader. After
+    /// twice as long the replica asks for a leader change (STOP). This is the floor of a timeout that adapts to
+    /// measured decision times.
     pub request_timeout: Duration,
     /// The upper limit of the adaptive request timeout.
     pub request_timeout_max: Duration,

@@ -66,9 +66,9 @@ pub struct ProbeReply {
     pub nonce: u64,
     /// Whether the sender never voted and never saw a vote, which indicates that the group has not begun.
     pub is_pristine: bool,
-    /// Whether the sender has never received a message that the probing replica would have to remember, such as a vote.
-    /// A replica that is a stranger to all members is new, and may vote at once. Only a sender that has forgotten
-    /// nothing itself sets this flag.
+    /// Whether the sender has never received a message from the probing replica that the latter would have to remember,
+    /// such as a vote. A replica that is a stranger to all members is new, and may vote at once. Only a sender that has
+    /// forgotten nothing itself sets this flag.
     pub is_stranger: bool,
     /// The last instance that the sender delivered, with its proof.
     pub delivered: Evidence,

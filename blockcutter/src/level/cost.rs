@@ -16,9 +16,9 @@ pub(crate) fn check_transaction(level: Level, current: &ChannelConfig, envelope:
     check(level, || bounds::check_transaction(current.bundle(), envelope))
 }
 
-/// Below rule level 5, refuses a CONFIG envelope from a frontend whose signatures that no policy needs are too costly
-/// to verify. This cannot block the group: if one member holds the envelope anyway, the others accept it from that
-/// member.
+/// Below rule level 5, refuses a CONFIG envelope from a frontend if it has many signatures that count for nothing,
+/// because they are too costly to verify. This cannot block the group: if one member holds the envelope anyway, the
+/// others accept it from that member.
 pub(crate) fn check_arriving(level: Level, current: &ChannelConfig, envelope: &Envelope) -> Result<(), ConfigError> {
     if !level.reads_costly_configurations() {
         return Ok(());

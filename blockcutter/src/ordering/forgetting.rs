@@ -13,8 +13,8 @@ use crate::limits::{CHANNELS_MAX, IDLE_INSTANCES_MIN, PERIOD_ENVELOPES_MIN};
 use crate::ordered::OrderedDigests;
 
 impl Ordering {
-    /// Replaces each channel that has moved to another group by a [`Tombstone`], which keeps only where its chain began
-    /// and ended here.
+    /// Replaces each channel that has moved to another group by a [`Tombstone`], which keeps its last config sequence,
+    /// and where its chain began and ended here.
     pub(crate) fn forget_moved(&mut self) {
         self.chains.retain(|channel, chain| {
             if chain.is_moved {

@@ -92,9 +92,9 @@ impl Replica {
         self.peers.entry(peer).or_default().repairs.take_one(now, self.limits.fetch_interval, REPAIRS_MAX as usize)
     }
 
-    /// Fetches from the leader the request bodies that its proposal names and this replica lacks. Waits briefly first,
-    /// because they may be about to arrive from their clients. A second copy would load the leader's link and cost a
-    /// second validation.
+    /// Fetches from the leader the request bodies that its proposal names and this replica lacks. May wait briefly
+    /// first, because they may be about to arrive from their clients. A second copy would load the leader's link and
+    /// cost a second validation.
     pub(super) fn fetch_proposed(&mut self, now: Time, actions: &mut Vec<Action>) {
         let delay = self.bodies_delay();
         if delay.is_zero() {

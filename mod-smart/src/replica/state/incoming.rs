@@ -36,9 +36,9 @@ pub(crate) struct Incoming {
 /// A replica that may have the checkpoint being downloaded, and can be asked for chunks.
 #[derive(Clone, Copy, Debug, Default)]
 struct Helper {
-    /// How many chunk requests to this replica have timed out since its last valid chunk.
+    /// How many chunk requests to the other replica have timed out since its last valid chunk.
     failures: u32,
-    /// The replica sent a wrong chunk or has moved on to a newer state, so it is not asked again.
+    /// The other replica sent a wrong chunk or has moved on to a newer state, so it is not asked again.
     is_useless: bool,
 }
 
