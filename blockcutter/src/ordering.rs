@@ -1,17 +1,18 @@
 //! The ordering application: all channels of one ordering group.
 //!
-//! It is total: for any ordered body, [`Ordering::apply`] does the same on every replica and never fails. Nothing here
-//! depends on which replica runs it.
+//! Execution is total and deterministic: for any ordered body, [`Ordering::apply`] does the same on every replica and
+//! never fails. Nothing here depends on which replica runs it.
 //!
 //! A channel opens when a quorum votes for one genesis block, or for one tip of a chain that other nodes ordered so
-//! far. It ends in this group with a config block that moves it to other nodes. A block is cut by time when `f + 1`
-//! replicas vote for it (`docs/internals/membership.md`, `docs/internals/protocol.md#cuts-by-time`).
+//! far. It ends in this group with a config block that moves it to other nodes. A block is cut after the batch timeout
+//! when `f + 1` replicas vote for it (`docs/internals/membership.md`, `docs/internals/protocol.md#cuts-by-time`).
 
 mod closing;
 mod execution;
-pub(crate) mod forgetting;
+mod forgetting;
+mod state;
+pub(crate) mod tombstone;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -19,39 +20,20 @@ use fabric_proto::block::Tip;
 use fabric_proto::{ChannelId, Envelope};
 use mod_smart::{Client, InstanceId, ReplicaId, View};
 
-pub use self::execution::Execution;
+pub use self::execution::{Execution, Note};
+pub use self::state::Ordering;
+use self::tombstone::Tombstone;
 use crate::admission::{CheckedEnvelope, Configurations, Rules, admit_config};
 use crate::chain::{Chain, OpenCut};
-use crate::closing::Closings;
 use crate::command::Command;
 use crate::config_block::ConfigBlockReject;
 use crate::level::{Level, cost};
 use crate::limits::CHANNELS_MAX;
 pub use crate::opening::Stretch;
-use crate::opening::{Marks, Mode, Opening};
-use crate::opening_votes::{OpeningVote, OpeningVotes};
+use crate::opening::{Mode, Opening};
+use crate::opening_votes::OpeningVote;
 use crate::ordered::EnvelopeDigest;
-use crate::ordering::forgetting::Tombstone;
-use crate::output::{Output, SkipReason};
-
-/// The state of one ordering group: a function of its view and of the bodies ordered so far.
-#[derive(Clone, Debug)]
-pub struct Ordering {
-    pub(crate) view: View,
-    pub(crate) chains: BTreeMap<ChannelId, Chain>,
-    pub(crate) opening_votes: OpeningVotes,
-    pub(crate) level: Level,
-    pub(crate) tombstones: BTreeMap<ChannelId, Tombstone>,
-    pub(crate) closings: Closings,
-    /// The number of envelopes ordered in the current [period](crate::ordered::RecentShare), in all channels.
-    pub(crate) period_envelopes: u16,
-    /// The group marks that a new channel may have. Fixed with the group, like the view, and so not in snapshots.
-    pub(crate) marks: Marks,
-}
-
-/// A callback that gets the channel and the digest of each ordinary envelope that is ordered, or skipped as a
-/// duplicate.
-pub type Note<'a> = dyn FnMut(&ChannelId, EnvelopeDigest) + 'a;
+use crate::output::{Output, SkipReason, skip};
 
 /// The fields of a [`Command::Envelopes`], with the digests of the envelopes if the caller has computed them.
 struct OrderedEnvelopes<'a> {
@@ -62,35 +44,6 @@ struct OrderedEnvelopes<'a> {
 }
 
 impl Ordering {
-    /// A group that has ordered nothing.
-    #[must_use]
-    pub fn new(view: View) -> Self {
-        Self {
-            view,
-            chains: BTreeMap::new(),
-            opening_votes: OpeningVotes::default(),
-            level: Level::FIRST,
-            tombstones: BTreeMap::new(),
-            closings: Closings::default(),
-            period_envelopes: 0,
-            marks: Marks::Any,
-        }
-    }
-
-    /// A new group whose id has no group mark. It opens no channel that has a mark: a member of an earlier release
-    /// would skip such a vote, so a faulty member could make the states differ by casting one.
-    #[must_use]
-    pub fn without_marks(view: View) -> Self {
-        Self { marks: Marks::None, ..Self::new(view) }
-    }
-
-    /// A new group that may open channels which earlier releases cannot read. Other groups refuse such channels,
-    /// because a member of an earlier release would skip the vote.
-    #[must_use]
-    pub fn without_earlier_releases(view: View) -> Self {
-        Self { marks: Marks::AnyAndNewer, ..Self::new(view) }
-    }
-
     /// Executes a request body of `client` that instance `at` ordered, and appends the results to `out`.
     pub fn apply(&mut self, at: InstanceId, client: Client, body: &Bytes, out: &mut Vec<Output>) {
         self.apply_noting(at, (client, body), out, &mut |_, _| {});
@@ -136,7 +89,7 @@ impl Ordering {
         self.level
     }
 
-    /// What request bodies are validated against in this state.
+    /// A copy of the parts of this state that request bodies are validated against, such as the channel configurations.
     #[must_use]
     pub fn rules(&self) -> Rules {
         let moved = self.tombstones.iter().map(|(channel, tombstone)| (channel.clone(), tombstone.sequence)).collect();
@@ -274,7 +227,7 @@ impl Ordering {
         if !backlog.is_empty() {
             return out.push(Output::LeftOver { channel, sequence, envelopes: backlog });
         }
-        // Only a cut that is still open after the last envelope needs a timer.
+        // Report a new batch timer only if envelopes still wait after the last one, and for another block than before.
         let Some(open) = chain.open_cut() else { return };
         if open_before.is_none_or(|before| before.number != open.number) {
             out.push(Output::CutOpened { channel, number: open.number, timeout: open.timeout });
@@ -333,10 +286,11 @@ impl Ordering {
         }
     }
 
-    /// Records a vote to open a channel. Returns the opening once a quorum has voted for it.
+    /// Records a vote to open a channel. Once a quorum has cast the same vote, returns the decoded block with which the
+    /// channel opens.
     ///
-    /// A crafted block can take minutes to read. So from level 5 on it is read only after a quorum, and therefore a
-    /// correct member, has voted for it.
+    /// A crafted block can take minutes to read. So from rule level 5 on the block is parsed only after a quorum, and
+    /// therefore a correct member, has voted for it.
     fn count_opening_vote(
         &mut self,
         channel: &ChannelId,
@@ -389,17 +343,19 @@ impl Ordering {
         out.push(opened);
     }
 
-    /// Raises the level. The consents need no check here, because a correct member verified them before it voted. Every
-    /// member submits the command, and the first copy takes effect.
+    /// Raises the group's rule level. The members' signed consents need no check here, because a correct member
+    /// verified them before it voted. Every member submits the command, and the first copy takes effect.
     fn on_raise(&mut self, at: InstanceId, level: Level, out: &mut Vec<Output>) {
         if level > Level::HIGHEST {
             return out.push(Output::LevelUnknown(level));
         }
         if level > self.level {
             self.level = level;
-            // A member that was restored from a level 1 snapshot lacks `active_at`, so all members reset it.
+            // Snapshots of level 1 do not record when each channel was last active, so a restored member lacks
+            // `active_at`. All members reset it, to keep their states equal.
             self.chains.values_mut().for_each(|chain| chain.active_at = at);
-            // No snapshot below level 3 says where the pages of digests begin, so all members realign them.
+            // No snapshot below level 3 says where the pages of envelope digests begin. All members realign the pages,
+            // to keep their snapshots equal.
             self.chains.values_mut().for_each(|chain| chain.ordered.drop_evicted());
             self.forget_moved();
             out.push(Output::LevelRaised(level));
@@ -410,8 +366,4 @@ impl Ordering {
         let reason = if self.tombstones.contains_key(&channel) { if_moved } else { SkipReason::ChannelNotOpen };
         skip(out, channel, reason);
     }
-}
-
-fn skip(out: &mut Vec<Output>, channel: ChannelId, reason: SkipReason) {
-    out.push(Output::Skipped { channel: Some(channel), reason });
 }

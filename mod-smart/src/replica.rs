@@ -1,10 +1,9 @@
 //! One member of an ordering group: Mod-SMaRt (thesis, algorithms 1 to 4) over VP-Consensus.
 //!
-//! A replica owns its parts, which are plain values with no reference back to the replica. No event fails, blocks or
-//! panics. This file dispatches events, moves data between the parts and delivers decisions. `replica/` holds the
-//! parts, and one file for each sub-protocol: ordering, early proposals, shares, deadlines, leader timeout,
-//! synchronization, retransmission, hand-over, catch-up, checkpoints, state transfer, crash recovery, readmission after
-//! a disk loss.
+//! No event fails, blocks or panics. This file dispatches events, admits requests and delivers decisions.
+//! `replica/state.rs` and `replica/state/` hold the replica's data. The rest of `replica/` has one file for each
+//! sub-protocol: ordering, early proposals, limits on client ids, deadlines, leader timeout, synchronization,
+//! retransmission, hand-over, catch-up, checkpoints, state transfer, crash recovery, readmission after a disk loss.
 
 mod catch_up;
 mod checkpoints;
@@ -12,125 +11,38 @@ mod deadlines;
 mod dropped;
 mod early_proposals;
 mod hand_over;
-mod history;
-mod instance;
 mod leader_timeout;
 mod ordering;
-mod pending;
 mod pipeline;
 mod promises;
 mod readmission;
 mod recovery;
 mod repair;
 mod shares;
+mod state;
+mod stop_reason;
 mod synchronization;
 mod tentative;
 mod transfer;
 
-use std::collections::BTreeMap;
-
-pub use dropped::{DropReason, Dropped};
-pub use leader_timeout::StopReason;
-pub use pipeline::distance::LargeBatches;
-pub use readmission::Founding;
-pub use recovery::{Recovered, RecoveryError, Restored};
-
-use self::instance::{Instance, Instances};
-use self::pending::{Admission, Pending};
-use self::pipeline::distance::Distance;
-use crate::action::{Action, Answer, Decision, Misbehaviour, MisbehaviourKind, Recipients};
+pub use self::dropped::{DropReason, Dropped};
+pub use self::recovery::{Recovered, RecoveryError, Restored};
+pub use self::state::Replica;
+pub use self::state::distance::LargeBatches;
+use self::state::instance::{self, Instance};
+use self::state::pending::Admission;
+pub use self::state::readmission::Founding;
+pub use self::stop_reason::StopReason;
+use crate::action::{Action, Answer, Decision};
 use crate::event::Event;
 use crate::id::{Client, Digest, Epoch, InstanceId, Regency, ReplicaId, SessionId, Time};
-use crate::limits::Limits;
 use crate::message::{Message, Status};
-use crate::quorum::View;
 use crate::record::{Decided, Record};
 use crate::request::Request;
 use crate::seal::Sealed;
-use crate::sessions::{RequestState, Sessions};
-
-/// A replica of an ordering group.
-#[derive(Debug)]
-pub struct Replica {
-    me: ReplicaId,
-    view: View,
-    limits: Limits,
-    regencies: synchronization::Regencies,
-    /// The last delivered instance.
-    delivered: InstanceId,
-    /// The proofs of the last deliveries.
-    history: history::History,
-    instances: Instances,
-    pending: Pending,
-    ahead: tentative::Ahead,
-    sessions: Sessions,
-    peers: BTreeMap<ReplicaId, catch_up::PeerState>,
-    catch_up: catch_up::CatchUp,
-    fetching: repair::Fetching,
-    leader_timeout: leader_timeout::LeaderTimeout,
-    deadlines: deadlines::Deadlines,
-    distance: Distance,
-    shares: shares::Shares,
-    pipeline: pipeline::Pipeline,
-    early_proposals: early_proposals::EarlyProposals,
-    checkpoints: checkpoints::Checkpoints,
-    transfer: transfer::Transfer,
-    readmission: readmission::Readmission,
-    promises: promises::Promises,
-    hand_overs: hand_over::HandOvers,
-    status_due: Time,
-    /// When a client session ended whose requests have not been removed from the pool yet.
-    ended_at: Option<Time>,
-    /// The last delivery and the regency at which unneeded bodies were last dropped. No more can be dropped until
-    /// either changes.
-    made_space_at: Option<(InstanceId, Regency)>,
-    /// The last event's message, if it was dropped. Only the host reads this.
-    dropped: Option<Dropped>,
-}
+use crate::sessions::RequestState;
 
 impl Replica {
-    /// A replica of a new group, with an empty history.
-    ///
-    /// # Panics
-    /// `me` is no member of the view, or a limit contradicts another: a mistake of the program, not of its input.
-    #[must_use]
-    pub fn new(me: ReplicaId, view: View, limits: Limits) -> Self {
-        assert!(view.has(me), "a replica is a member of its view");
-        assert!(limits.instances_open_max >= 1 && limits.batch_requests_max >= 1 && limits.checkpoint_interval >= 1);
-        assert!(limits.batch_requests_max <= crate::limits::BATCH_REQUESTS_MAX);
-        assert!(limits.instances_open_max <= crate::limits::INSTANCES_OPEN_MAX as u64);
-        Self {
-            sessions: Sessions::with_capacity(limits.session_window, view.clients_max()),
-            pending: Pending::new(me, limits.instances_open_max),
-            me,
-            view,
-            limits,
-            regencies: synchronization::Regencies::default(),
-            delivered: InstanceId(0),
-            history: history::History::default(),
-            instances: Instances::new(),
-            ahead: tentative::Ahead::default(),
-            peers: BTreeMap::new(),
-            catch_up: catch_up::CatchUp::default(),
-            fetching: repair::Fetching::default(),
-            leader_timeout: leader_timeout::LeaderTimeout::default(),
-            deadlines: deadlines::Deadlines::default(),
-            distance: Distance::default(),
-            shares: shares::Shares::default(),
-            pipeline: pipeline::Pipeline::default(),
-            early_proposals: early_proposals::EarlyProposals::default(),
-            checkpoints: checkpoints::Checkpoints::default(),
-            transfer: transfer::Transfer::default(),
-            readmission: readmission::Readmission::default(),
-            promises: promises::Promises::default(),
-            hand_overs: hand_over::HandOvers::default(),
-            status_due: Time(0),
-            ended_at: None,
-            made_space_at: None,
-            dropped: None,
-        }
-    }
-
     /// Handles one event and appends the resulting actions, in order.
     pub fn handle(&mut self, now: Time, event: Event, actions: &mut Vec<Action>) {
         self.dropped = None;
@@ -162,14 +74,15 @@ impl Replica {
     }
 
     /// Takes up to `count_max` new orphans: requests that were answered `Held` and whose sessions ended before they
-    /// were ordered. The host resubmits their bodies as a client of its own. Until then they stay in the journal and
-    /// count against the pool's bound. Every replica that held one does so; the application must detect the duplicates.
+    /// were ordered. The host resubmits their bodies under the replica's own client id. Until then they stay in the
+    /// journal and count against the pool's bound. Every replica that held such a request resubmits it, so the
+    /// application must detect the duplicates.
     pub fn take_orphans(&mut self, count_max: usize) -> Vec<Sealed<Request>> {
         self.pending.take_orphans(count_max)
     }
 
-    /// Drops the requests of ended sessions. The removal scans the whole pool, and a client with many identities can
-    /// end a session in every instance, so the removal is rate-limited.
+    /// Drops the pending requests of client sessions that have ended. The removal scans the whole pool, and a client
+    /// with many identities can end a session in every instance, so the removal is rate-limited.
     fn remove_ended_when_due(&mut self, now: Time) {
         if self.ended_deadline().is_some_and(|due| now >= due) {
             self.ended_at = None;
@@ -210,13 +123,13 @@ impl Replica {
         self.regencies.current
     }
 
-    /// Whether the current regency has begun on this replica, that is, its SYNC has arrived.
+    /// Whether the change to the current leader is complete on this replica, that is, its SYNC message has arrived.
     #[must_use]
     pub fn is_synced(&self) -> bool {
         self.regencies.is_synced()
     }
 
-    /// Why this replica last asked for another regency, or followed others into it.
+    /// Why this replica last asked for a leader change, or followed other replicas into one.
     #[must_use]
     pub const fn last_stop_reason(&self) -> Option<StopReason> {
         self.regencies.reason
@@ -246,7 +159,8 @@ impl Replica {
     }
 
     /// The session number that the host recommends to a client whose session has ended. The number is high enough to
-    /// survive the next evictions of clients.
+    /// survive the next evictions from the full table of clients, each of which ends all lower sessions of unknown
+    /// clients.
     #[must_use]
     pub fn next_session(&self, client: Client) -> SessionId {
         self.sessions.next_session(client)
@@ -331,7 +245,8 @@ impl Replica {
         let answer = match self.admit(now, &request, admission) {
             Ok(is_new) => {
                 self.promises.regain(digest);
-                // A body may be kept because a batch names it, although it will never be ordered for its client.
+                // The pool may keep a body because a batch names it, although the client's session has ended. The
+                // client then gets no acknowledgement.
                 let is_open = self.sessions.state_of(id) != RequestState::Ended && self.sessions.reaches(id);
                 let has_capacity = !is_open || self.pending.promise_submitted(digest, sponsor, &self.limits);
                 if is_new {
@@ -352,7 +267,8 @@ impl Replica {
         }
     }
 
-    /// Admits a request. If a batch needs it and the pool is full, bodies that no batch needs are dropped first.
+    /// Adds a request to the pool of pending requests. If a batch needs it and the pool is full, bodies that no batch
+    /// needs are dropped first.
     pub(crate) fn admit(&mut self, now: Time, request: &Sealed<Request>, admission: Admission) -> Result<bool, Answer> {
         let admitted = self.pending.admit(now, request, admission, &self.sessions, &self.limits);
         if admission != Admission::Needed || admitted != Err(Answer::Overloaded) {
@@ -362,14 +278,15 @@ impl Replica {
         if self.made_space_at.replace(now_open) != Some(now_open) {
             self.pending.make_space(&instance::named(&self.instances));
         }
-        // Each replica's pool may be full of different bodies from batches that were never decided.
+        // Let the bodies of the next batch exceed the pool's bound. Otherwise the group could be stuck, with each
+        // replica's pool full of different bodies from batches that were never decided.
         let next = self.instances.get(&self.delivered.next());
         let is_next = next.is_some_and(|next| next.incomplete().any(|it| it.missing.contains(&request.digest())));
         let admission = if is_next { Admission::NeededNext } else { Admission::Needed };
         self.pending.admit(now, request, admission, &self.sessions, &self.limits)
     }
 
-    /// Delivers what is decided and complete, in instance order (Alg. 1 lines 15 to 20).
+    /// Delivers the decided batches whose request bodies are all here, in instance order (Alg. 1 lines 15 to 20).
     pub(crate) fn deliver_ready(&mut self, now: Time, actions: &mut Vec<Action>) {
         while !self.is_installing() {
             let next = self.delivered.next();
@@ -417,7 +334,8 @@ impl Replica {
                 self.pending.release_orphan(&request);
                 requests.push(request);
             } else if is_promised && self.sessions.state_of(id) == RequestState::Ended {
-                // An earlier request of the batch ended its session.
+                // An earlier request of the batch ended this acknowledged request's session. Keep the request, so that
+                // the host can resubmit it.
                 self.pending.adopt_orphans([request]);
             }
         }
@@ -463,12 +381,13 @@ impl Replica {
         self.regencies.is_synced() && !self.is_silent() && !self.is_installing()
     }
 
-    /// Whether this instance is in the window of open instances.
+    /// Whether this instance is among those that may be in progress: the `instances_open_max` after the last delivery.
     pub(crate) fn is_open(&self, instance: InstanceId) -> bool {
         instance > self.delivered && instance.0 - self.delivered.0 <= self.limits.instances_open_max
     }
 
-    /// The instance with this number, if it is open or early enough to be kept.
+    /// The state of instance `id`, created if needed. `None` if the instance is delivered, or too far ahead to buffer
+    /// messages for.
     pub(crate) fn instance_mut(&mut self, id: InstanceId) -> Option<&mut Instance> {
         let kept = self.limits.instances_open_max + self.limits.instances_early_max;
         if id <= self.delivered || id.0 - self.delivered.0 > kept {
@@ -493,12 +412,4 @@ impl Replica {
         let id = request.value().id;
         self.sessions.state_of(id) == RequestState::Fresh && self.sessions.reaches(id)
     }
-}
-
-pub(crate) fn report(replica: ReplicaId, kind: MisbehaviourKind, actions: &mut Vec<Action>) {
-    actions.push(Action::Report(Misbehaviour { replica, kind }));
-}
-
-pub(crate) fn send(to: ReplicaId, message: Message, actions: &mut Vec<Action>) {
-    actions.push(Action::Send(Recipients::One(to), message));
 }

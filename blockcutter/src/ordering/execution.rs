@@ -1,27 +1,34 @@
 //! The execution of one decision, which leaves the hashing of its blocks to the caller.
 //!
-//! Only the chain of headers is serial. So blocks are numbered as they are cut, and linked when the hashes of their
-//! data are known. Before a command reads or changes a tip, all earlier blocks are linked.
+//! Only the chain of headers is serial. So blocks are numbered as they are cut, and *linked* (given their hashes) when
+//! the hashes of their data are known. Before a command reads or changes a chain's last block, all earlier blocks are
+//! linked.
 
 use bytes::Bytes;
+use fabric_proto::ChannelId;
 use fabric_proto::block::data_hash;
 use mod_smart::{Client, InstanceId};
 
-use super::{Note, Ordering, skip};
+use super::state::Ordering;
 use crate::command::{self, Command};
 use crate::ordered::EnvelopeDigest;
-use crate::output::{Output, SkipReason};
+use crate::output::{Output, SkipReason, skip};
 
-/// The execution of one decision. The tips of the chains are valid again only after [`Self::finish`].
+/// The execution of one decision. Blocks are cut without their hashes, so each chain's last header hash is right again
+/// only after [`Self::finish`].
 #[derive(Debug)]
 #[must_use]
 pub struct Execution<'a> {
     ordering: &'a mut Ordering,
     at: InstanceId,
     out: &'a mut Vec<Output>,
-    /// The index in `out` from which on the blocks lack their hashes.
+    /// The position in `out` from which on the blocks still lack their hashes.
     linked: usize,
 }
+
+/// A callback that gets the channel and the digest of each ordinary envelope that is ordered, or skipped as a
+/// duplicate.
+pub type Note<'a> = dyn FnMut(&ChannelId, EnvelopeDigest) + 'a;
 
 impl Ordering {
     /// Begins to execute what instance `at` ordered. The results are appended to `out`.

@@ -3,76 +3,21 @@
 //! Peers take timed turns as the source of decisions, and no reply prolongs the running turn. So a faulty source costs
 //! one turn.
 //!
-//! A turn lasts a fetch interval, unless large replies take longer. The next source would then send the same decisions
-//! again over a link that is already full. So the length of a turn follows the duration of the last reply, and a turn
-//! ends early if a further reply would come too late.
+//! A turn lasts one `fetch_interval`, unless large replies take longer. The next source would then send the same
+//! decisions again over a link that is already full. So the length of a turn follows the duration of the last reply,
+//! and a turn ends early if a further reply would come too late.
 
 use std::time::Duration;
 
 use super::dropped::{DropReason, Handled, drop_if};
-use super::{Replica, send};
-use crate::action::Action;
-use crate::allowance::Allowance;
+use super::state::Replica;
+use super::state::catch_up::CatchUp;
+use crate::action::{Action, send};
 use crate::id::{Digest, InstanceId, ReplicaId, Time};
 use crate::limits::{BODIES_PER_MESSAGE_BYTES_MAX, BODIES_SERVED_BYTES_MAX};
 use crate::message::{DecidedBatch, Message};
-use crate::quorum::Voters;
 use crate::record::{Decided, Record};
 use crate::seal::Sealed;
-
-/// A peer's last reported progress, with the rate limits on what it is sent.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct PeerState {
-    pub(crate) delivered: InstanceId,
-    served: Option<(InstanceId, Time)>,
-    /// The first instance in the last request for decisions to this peer, and when that request was first sent.
-    asked: Option<(InstanceId, Time)>,
-    /// Rate limit on the replies to this peer's probes.
-    pub(crate) probes: Allowance,
-    /// Rate limit on the state chunks sent to this peer.
-    pub(crate) chunks: Allowance,
-    /// Rate limit on the bytes of bodies, batches and manifests sent to this peer.
-    pub(crate) bodies: Allowance,
-    /// Rate limit on the retransmissions to this peer.
-    pub(crate) repairs: Allowance,
-}
-
-/// The state of the current catch-up.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct CatchUp {
-    /// When to ask the next peer.
-    due: Option<Time>,
-    /// The peer whose turn it is to supply decisions.
-    source: Option<ReplicaId>,
-    /// The peers that have had a turn in this catch-up. A reply may arrive after its sender's turn has ended.
-    asked: Voters,
-    /// How long the last reply took, capped by the time that a reply of its size can justify.
-    reply_time: Duration,
-}
-
-impl CatchUp {
-    pub(crate) const fn deadline(&self) -> Option<Time> {
-        self.due
-    }
-
-    /// Whether a reply from this peer is awaited.
-    pub(crate) fn has_asked(&self, peer: ReplicaId) -> bool {
-        self.asked.contains(peer)
-    }
-
-    /// Called after an instance was delivered normally. Cancels a catch-up that has not started yet, until there is new
-    /// evidence of lag.
-    pub(crate) const fn advanced(&mut self) {
-        if self.source.is_none() {
-            self.due = None;
-        }
-    }
-
-    /// Whether the current source's turn would end before a further reply could arrive.
-    fn is_ending(&self, now: Time) -> bool {
-        self.due.is_some_and(|due| Duration::from_nanos(due.0.saturating_sub(now.0)) < self.reply_time)
-    }
-}
 
 impl Replica {
     /// Records the last delivery that a peer reports. A brief lag is normal, so catch-up starts only after a fetch
@@ -84,8 +29,8 @@ impl Replica {
         }
     }
 
-    /// Starts a catch-up from a peer that sent a message about an instance far ahead. The peer has delivered everything
-    /// before that instance's window.
+    /// Starts a catch-up from a peer that sent a message about an instance far ahead. Such a message shows that the
+    /// peer has delivered all but the last `instances_open_max` instances up to `id`.
     pub(super) fn on_far_ahead(&mut self, now: Time, peer: ReplicaId, id: InstanceId, actions: &mut Vec<Action>) {
         let delivered = InstanceId(id.0.saturating_sub(self.limits.instances_open_max));
         self.note_peer_progress(now, peer, delivered);
@@ -197,8 +142,9 @@ impl Replica {
         Ok(())
     }
 
-    /// Measures how long a reply with `bytes` new bytes took. A faulty source lengthens turns only in proportion to
-    /// what it really delivers, and only until the next reply of a correct source.
+    /// Measures how long a reply with `bytes` of new decisions took, which sets how long the next peers are waited for.
+    /// A faulty peer lengthens that wait only in proportion to what it really delivers, and only until the next reply
+    /// of a correct peer.
     fn time_reply(&mut self, now: Time, sender: ReplicaId, from: InstanceId, bytes: usize) {
         let Some(waited) = self.waited_for(now, sender, from) else { return };
         let intervals = bytes.min(BODIES_PER_MESSAGE_BYTES_MAX) / BYTES_PER_INTERVAL_MIN;
@@ -206,9 +152,9 @@ impl Replica {
         self.limit_turn(now);
     }
 
-    /// Measures a reply whose first decision is already delivered. Otherwise a faulty member could keep turns long by
-    /// overtaking every correct reply. The measurement can only shorten turns. The sender is not asked again, or two
-    /// sources would go on sending the same decisions.
+    /// Measures a catch-up reply whose first decision another peer has already supplied. Otherwise a faulty member
+    /// could keep the wait for each peer long, by overtaking every correct reply. The measurement can only shorten the
+    /// wait. The sender is not asked again, or two peers would go on sending the same decisions.
     fn time_overtaken_reply(&mut self, now: Time, sender: ReplicaId, from: InstanceId) {
         if let Some(waited) = self.waited_for(now, sender, from).filter(|waited| *waited < self.catch_up.reply_time) {
             self.catch_up.reply_time = waited;
@@ -228,7 +174,8 @@ impl Replica {
         for request in decision.requests.iter().filter(|request| self.pending.body(request.digest()).is_none()) {
             actions.push(Action::Persist(Record::Body(request.clone())));
         }
-        // A leader can withhold its vote and send the decision instead. Its pace and its share are checked even then.
+        // A leader can withhold its vote and send the decision instead. So check here too whether the leader is too
+        // slow, or orders requests of too many made-up clients.
         let (id, epoch) = (decision.proof.instance(), self.epoch());
         if self.instances.get(&id).is_some_and(|instance| instance.has_accepted(epoch)) {
             self.measure_leader(now, &decision.proof, &decision.requests);
@@ -254,16 +201,18 @@ impl Replica {
         send(peer, Message::FetchDecisions(from), actions);
     }
 
-    /// Shortens the current source's turn, so that it ends no later than a turn that begins now.
+    /// Shortens the time left to the peer that is supplying decisions, to no more than a peer would get if it were
+    /// asked now.
     fn limit_turn(&mut self, now: Time) {
-        // A peer's false claim of progress keeps a catch-up going for ever. Long turns would then delay the fetching of
-        // the next decision that is really missed.
+        // Forget the slow reply unless a correct peer is ahead. A peer's false claim of progress keeps a catch-up going
+        // for ever, and long waits would then delay fetching the next decision that is really missed.
         if self.highest_believed() == self.delivered {
             self.catch_up.reply_time = Duration::ZERO;
         }
-        // A decision with a large batch takes longer to arrive, and each further source would send it again.
+        // A decision with a large batch takes longer to arrive, and each further peer that is asked would send it
+        // again.
         let shortest = self.limits.fetch_interval * self.batch_growth() as u32;
-        // A turn leaves time for two replies, plus a margin.
+        // Give each peer time for two replies, plus a margin.
         let end = now.after(shortest.max(self.catch_up.reply_time * 5 / 2));
         self.catch_up.due = Some(self.catch_up.due.map_or(end, |due| due.min(end)));
     }
@@ -277,5 +226,6 @@ impl Replica {
 }
 
 /// A catch-up reply counts as taking at most one fetch interval per this many bytes: 2.6 MB/s by default. So a small
-/// reply never lengthens a source's turn, and a reply of any size lengthens it to at most 8 s.
+/// reply never lengthens the time that a peer gets to supply decisions, and a reply of any size lengthens it to at most
+/// 8 s.
 const BYTES_PER_INTERVAL_MIN: usize = 512 << 10;

@@ -1,9 +1,9 @@
 //! Checkpointing: agreement on a state, so that the journal before it can be truncated.
 //!
-//! Each interval leaves a *mark* in the journal. Older records that recovery needs are written again after the mark:
-//! the regency, the votes of open instances, and every body that has been pending since before the previous mark. So
-//! recovery from a checkpoint needs nothing before the previous mark, and the bodies of every decision after a mark
-//! follow the previous mark.
+//! Each checkpoint interval leaves a *mark* in the journal, a record at which the journal can be truncated. Older
+//! records that recovery needs are written again after the mark: the regency, the votes of open instances, and every
+//! body that has been pending since before the previous mark. So recovery from a checkpoint needs nothing before the
+//! previous mark, and the bodies of every decision after a mark follow the previous mark.
 //!
 //! When a checkpoint is stable and matches the local state, the journal is truncated two marks before it. One interval
 //! of decisions remains for replicas that lag a little. That checkpoint is the *base*. It replaces the truncated
@@ -12,193 +12,16 @@
 //! A transferred state counts as such a checkpoint. Its mark is written once the state is durable, so a crash can leave
 //! it without one. That only delays truncation, which counts the marks that were written.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use super::dropped::{DropReason, Handled, drop_if};
-use super::{Replica, instance, report, send};
-use crate::action::{Action, MisbehaviourKind, Recipients, Statement};
+use super::state::checkpoints::Checkpoints;
+use super::state::{Replica, instance};
+use crate::action::{Action, MisbehaviourKind, Recipients, Statement, report, send};
 use crate::checkpoint::{CheckpointVote, Manifest, SignedCheckpoint, StableCheckpoint};
-use crate::id::{Digest, Epoch, InstanceId, Regency, ReplicaId};
-use crate::limits::{CHECKPOINT_VOTES_MAX, CHECKPOINTS_KEPT_MAX};
+use crate::id::{Epoch, InstanceId, Regency, ReplicaId};
 use crate::message::{Message, Status};
-use crate::quorum::{View, Voters};
 use crate::record::Record;
-
-/// What this replica knows of checkpoints.
-#[derive(Debug, Default)]
-pub(crate) struct Checkpoints {
-    /// The newest stable checkpoint.
-    stable: Option<StableCheckpoint>,
-    /// The newest stable checkpoints, to compare with votes and local states that arrive late. A slow disk can finish a
-    /// state many intervals after the others have agreed on it.
-    agreed: BTreeMap<InstanceId, StableCheckpoint>,
-    /// The newest checkpoint that is stable and matches a local state.
-    base: Option<(StableCheckpoint, Manifest)>,
-    /// Manifests of the newest local states.
-    taken: BTreeMap<InstanceId, Manifest>,
-    /// This replica's newest checkpoint votes.
-    own_votes: BTreeMap<InstanceId, Digest>,
-    /// The newest checkpoint votes of every replica.
-    votes: BTreeMap<ReplicaId, BTreeMap<InstanceId, SignedCheckpoint>>,
-    /// The marks in the journal, from the last truncation on.
-    marks: BTreeSet<InstanceId>,
-    /// The mark of the last truncation since this replica started.
-    cut_at: InstanceId,
-    /// Decisions up to this instance have been truncated from the journal.
-    log_start: InstanceId,
-    /// See [`Replica::enable_checkpoint_backoff`].
-    backs_off: bool,
-}
-
-impl Checkpoints {
-    /// The instance of the newest stable checkpoint; zero if there is none.
-    pub(crate) fn stable_instance(&self) -> InstanceId {
-        self.stable.as_ref().map_or(InstanceId(0), StableCheckpoint::instance)
-    }
-
-    /// Decisions up to this instance have been truncated from the journal.
-    pub(crate) const fn log_start(&self) -> InstanceId {
-        self.log_start
-    }
-
-    /// The base checkpoint, which serves state transfers.
-    pub(crate) fn base_with_manifest(&self) -> Option<(&StableCheckpoint, &Manifest)> {
-        self.base.as_ref().map(|(stable, manifest)| (stable, manifest))
-    }
-
-    /// Whether to take the checkpoint that is due at `instance`. A host that needs several intervals to save a state
-    /// skips different checkpoints than its peers do, and votes when they have forgotten theirs. So while no checkpoint
-    /// becomes the base, all replicas take ever fewer: only at multiples of a power of two, which replicas with
-    /// different strides still have in common.
-    fn is_worth_taking(&self, instance: InstanceId, interval: u64) -> bool {
-        let base = self.base_with_manifest().map_or(0, |(stable, _)| stable.instance().0);
-        let intervals_since = instance.0.saturating_sub(base) / interval;
-        let stride = (intervals_since / ATTEMPTS_PER_STRIDE).clamp(1, STRIDE_MAX).next_power_of_two();
-        !self.backs_off || (instance.0 / interval).is_multiple_of(stride)
-    }
-
-    /// Whether this chunk is stored here.
-    pub(crate) fn has_chunk(&self, instance: InstanceId, index: u32) -> bool {
-        let base =
-            self.base_with_manifest().filter(|(stable, _)| stable.instance() == instance).map(|(_, manifest)| manifest);
-        base.or(self.taken.get(&instance)).is_some_and(|manifest| (index as usize) < manifest.chunks())
-    }
-
-    /// Restores a local checkpoint from the disk.
-    pub(crate) fn restore(&mut self, instance: InstanceId, manifest: Manifest) {
-        self.taken.insert(instance, manifest);
-        self.rebase(instance);
-    }
-
-    /// Records a checkpoint that has just become durable.
-    fn take(&mut self, instance: InstanceId, manifest: Manifest) {
-        self.taken.insert(instance, manifest);
-        self.forget_old();
-        self.rebase(instance);
-    }
-
-    /// Records a transferred state, which replaces all decisions up to it.
-    pub(crate) fn install(&mut self, stable: StableCheckpoint, manifest: Manifest) {
-        self.base = Some((stable.clone(), manifest.clone()));
-        self.begin_log(stable.instance());
-        self.take(stable.instance(), manifest);
-        self.learn(stable);
-    }
-
-    /// Forgets all but the newest local states. Only those may still become the base checkpoint, because the host does
-    /// not keep older states for long.
-    pub(crate) fn forget_old(&mut self) {
-        while self.taken.len() > CHECKPOINTS_KEPT_MAX {
-            self.taken.pop_first();
-        }
-    }
-
-    fn rebase(&mut self, instance: InstanceId) {
-        if let (Some(stable), Some(manifest)) = (self.agreed.get(&instance), self.taken.get(&instance))
-            && stable.digest() == manifest.digest()
-            && self.base.as_ref().is_none_or(|(base, _)| base.instance() < instance)
-        {
-            self.base = Some((stable.clone(), manifest.clone()));
-        }
-    }
-
-    /// Records a stable checkpoint. Returns whether it is the newest.
-    pub(crate) fn learn(&mut self, stable: StableCheckpoint) -> bool {
-        keep_newest(&mut self.agreed, stable.instance(), stable.clone(), MARKS_MAX);
-        self.rebase(stable.instance());
-        let is_newer = stable.instance() > self.stable_instance();
-        if is_newer {
-            self.stable = Some(stable);
-        }
-        is_newer
-    }
-
-    /// Records this replica's own checkpoint vote, new or replayed.
-    pub(crate) fn record_own_vote(&mut self, vote: CheckpointVote) {
-        keep_newest(&mut self.own_votes, vote.instance, vote.digest, CHECKPOINT_VOTES_MAX);
-    }
-
-    /// Records a mark of the journal.
-    pub(crate) fn mark(&mut self, instance: InstanceId) {
-        self.marks.insert(instance);
-        if self.marks.len() > MARKS_MAX {
-            self.marks.pop_first();
-        }
-    }
-
-    /// Notes that the log begins after this instance.
-    pub(crate) const fn begin_log(&mut self, after: InstanceId) {
-        self.log_start = after;
-    }
-
-    /// Stores a checkpoint vote, unless the voter already has a vote for that instance, or the most newer votes
-    /// allowed.
-    fn record_vote(&mut self, signed: SignedCheckpoint) -> Handled {
-        let votes = self.votes.entry(signed.voter).or_default();
-        match votes.get(&signed.vote.instance) {
-            Some(earlier) if earlier.vote == signed.vote => return Err(DropReason::Duplicate),
-            Some(_) => return Err(DropReason::Conflicting),
-            None => {}
-        }
-        let is_full = votes.len() >= CHECKPOINT_VOTES_MAX;
-        if is_full && votes.first_key_value().is_some_and(|(oldest, _)| *oldest > signed.vote.instance) {
-            return Err(DropReason::Superseded);
-        }
-        keep_newest(votes, signed.vote.instance, signed, CHECKPOINT_VOTES_MAX);
-        Ok(())
-    }
-
-    fn votes_for(&self, instance: InstanceId) -> impl Iterator<Item = &SignedCheckpoint> {
-        self.votes.values().filter_map(move |votes| votes.get(&instance))
-    }
-
-    /// The stable checkpoint, if a quorum has cast this vote.
-    fn certificate(&self, vote: CheckpointVote, view: &View) -> Option<StableCheckpoint> {
-        let equal: Vec<SignedCheckpoint> =
-            self.votes_for(vote.instance).filter(|signed| signed.vote == vote).copied().collect();
-        let voters: Voters = equal.iter().map(|signed| signed.voter).collect();
-        view.is_quorum(voters).then(|| StableCheckpoint::collect(vote, &equal))
-    }
-
-    /// Returns the mark at which to truncate the journal for a new base checkpoint, if it is later than the last one.
-    fn cut(&mut self, instance: InstanceId) -> Option<InstanceId> {
-        let mut before = self.marks.range(..instance).rev();
-        let (log_start, mark) = (*before.next()?, *before.next()?);
-        if mark <= self.cut_at {
-            return None;
-        }
-        self.log_start = self.log_start.max(log_start);
-        self.marks = self.marks.split_off(&mark);
-        self.cut_at = mark;
-        Some(mark)
-    }
-}
-
-/// While no checkpoint becomes stable, the stride between checkpoints first doubles after twice this many intervals.
-const ATTEMPTS_PER_STRIDE: u64 = 8;
-
-/// The largest stride between checkpoints, in checkpoint intervals. A readmission may have to wait that long.
-const STRIDE_MAX: u64 = 32;
 
 impl Replica {
     /// Takes ever fewer checkpoints while none becomes stable. The application must be able to restart from a state
@@ -213,7 +36,7 @@ impl Replica {
         self.checkpoints.base_with_manifest().map(|(stable, _)| stable)
     }
 
-    /// Takes a checkpoint when the interval is full. Called after each delivery.
+    /// Takes a checkpoint if the last delivery completes a checkpoint interval. Called after each delivery.
     pub(super) fn checkpoint_if_due(&mut self, actions: &mut Vec<Action>) {
         if self.is_checkpoint_due() {
             self.pending.forget_implausible(|| instance::named(&self.instances));
@@ -235,7 +58,8 @@ impl Replica {
         actions.push(Action::TakeCheckpoint { instance: self.delivered, sessions: self.sessions.encode() });
     }
 
-    /// Writes a mark, followed by the older records that recovery needs.
+    /// Journals a [`Record::Mark`], at which the journal can later be truncated. After the mark, writes the older
+    /// records again that recovery would still need.
     pub(crate) fn mark(&mut self, instance: InstanceId, actions: &mut Vec<Action>) {
         self.checkpoints.mark(instance);
         let mut records = vec![Record::Mark(instance)];
@@ -284,7 +108,7 @@ impl Replica {
         }
     }
 
-    /// Resends the newest checkpoint vote after a restart, because it may not have been sent.
+    /// Resends the newest checkpoint vote after a restart, because the crash may have come before the vote was sent.
     pub(crate) fn repeat_checkpoint_vote(&self, actions: &mut Vec<Action>) {
         if let Some((&instance, &digest)) = self.checkpoints.own_votes.last_key_value()
             && !self.is_silent()
@@ -355,13 +179,3 @@ impl Replica {
         }
     }
 }
-
-fn keep_newest<K: Ord + Copy, T>(kept: &mut BTreeMap<K, T>, at: K, value: T, count_max: usize) {
-    kept.insert(at, value);
-    while kept.len() > count_max {
-        kept.pop_first();
-    }
-}
-
-/// How many marks are remembered. If no checkpoint becomes stable for this many intervals, truncation is delayed.
-const MARKS_MAX: usize = 64;

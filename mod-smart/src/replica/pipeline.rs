@@ -1,51 +1,23 @@
 //! Pipelining: when a leader proposes another instance while earlier ones are open.
 //!
-//! A window lets decisions overlap, which helps when latency is high. When it is low, many small instances cost votes
-//! and disk syncs that one larger batch would save. So proposals are spread over the decision time: with a window of
-//! `alpha`, one `alpha`-th of it apart. The minimum pause is negligible across continents and significant in one data
-//! centre. A full batch is proposed at once. The leader measures the decision time on its own recent proposals.
+//! A window of several open instances lets decisions overlap, which helps when latency is high. When latency is low,
+//! many small instances cost votes and disk syncs that one larger batch would save. So proposals are spread over the
+//! decision time: with a window of `alpha`, one `alpha`-th of it apart. The minimum pause is negligible across
+//! continents and significant in one data centre. A full batch is proposed at once. The leader measures the decision
+//! time on its own recent proposals.
 //!
 //! Three times the last round of votes would be a worse estimate: with weights, a leader can get the ACCEPTs together
 //! with the last WRITE, so that round takes no time there.
 
 pub(super) mod distance;
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::Replica;
+use super::state::Replica;
 use crate::id::{InstanceId, Time};
 
-/// The timing of the leader's proposals.
-#[derive(Debug, Default)]
-pub(crate) struct Pipeline {
-    /// When the open instances were proposed.
-    proposed: BTreeMap<InstanceId, Time>,
-    /// When the last proposal was made.
-    pub(super) last: Time,
-    /// The average time from a proposal to its delivery. `None` before the first measurement.
-    decision_time: Option<Duration>,
-    /// When the next proposal may be made, if one is being held back.
-    pub(super) waits_until: Option<Time>,
-}
-
-impl Pipeline {
-    /// Updates the average decision time with a delivered instance.
-    pub(crate) fn on_delivered(&mut self, now: Time, id: InstanceId) {
-        let Some(at) = self.proposed.remove(&id) else { return };
-        self.proposed = self.proposed.split_off(&id);
-        let sample = Duration::from_nanos(now.0.saturating_sub(at.0));
-        self.decision_time = Some(self.decision_time.map_or(sample, |known| known / 8 * 7 + sample / 8));
-    }
-
-    /// Stops measuring earlier proposals on entering a regency.
-    pub(crate) fn entered(&mut self) {
-        self.proposed.clear();
-    }
-}
-
 impl Replica {
-    /// Records the time of a new proposal. Batches that a SYNC binds are not measured.
+    /// Records the time of a new proposal. Batches that a leader change carried over are not measured.
     pub(super) fn on_proposed(&mut self, now: Time, id: InstanceId) {
         self.pipeline.proposed.insert(id, now);
         self.pipeline.last = now;

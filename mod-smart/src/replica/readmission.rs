@@ -2,9 +2,9 @@
 //!
 //! The replica probes all others for their progress. Two quorums, each including the replica itself, give two bounds.
 //!
-//! *The last instance it can have voted in:* a vote for instance `i` implies that the voter had delivered `i - alpha`.
-//! A quorum accepted that instance, and each of its members had delivered `alpha` less. So the highest delivery in a
-//! quorum of replies, plus twice `alpha`, is at or beyond every vote.
+//! *The last instance it can have voted in:* with `alpha` instances open at once, a vote for instance `i` implies that
+//! the voter had delivered `i - alpha`. A quorum accepted that instance, and each of its members had delivered `alpha`
+//! less. So the highest delivery in a quorum of replies, plus twice `alpha`, is at or beyond every vote.
 //!
 //! *The last regency it can have entered:* entering a regency needs a quorum that asked for it, and a correct member of
 //! that quorum never reports less afterwards. So the highest regency in a quorum of replies is no lower.
@@ -26,217 +26,15 @@
 //! because a faulty replica may ask as well.
 //! `docs/internals/recovery.md#a-lost-disk` has the safety argument.
 
-use std::collections::BTreeMap;
-
 use super::dropped::{DropReason, Handled, drop_if};
-use super::instance::Instance;
-use super::leader_timeout::StopReason;
-use super::{Replica, send};
-use crate::action::{Action, Recipients};
-use crate::id::{InstanceId, Regency, ReplicaId, Time};
+use super::state::Replica;
+use super::state::instance::Instance;
+use super::state::readmission::{Answered, Founding, Grant, Readmission};
+use super::stop_reason::StopReason;
+use crate::action::{Action, Recipients, send};
+use crate::id::{Regency, ReplicaId, Time};
 use crate::message::{Message, ProbeReply, Status};
-use crate::quorum::{View, Voters};
-use crate::record::{Record, Silence, Until};
-
-/// What a host knows about the beginning of a group, apart from its journal.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Founding {
-    /// The host knows nothing, so the replica relies on the other members' replies.
-    #[default]
-    Unknown,
-    /// The group has made a decision.
-    Past,
-    /// These members are founding the group now. If the [view allows that](View::may_be_founded_by), they do not wait
-    /// for the other members.
-    By(Voters),
-}
-
-/// The readmission state of this replica, and its part in the readmission of others.
-#[derive(Debug, Default)]
-pub(crate) struct Readmission {
-    /// `None` while this replica may vote.
-    silent: Option<Silent>,
-    /// For each non-voting replica, the last leader change that this replica asked for on its behalf.
-    granted: BTreeMap<ReplicaId, Grant>,
-    /// The replicas that, since this replica started, have sent a message that they must remember, such as a vote.
-    seen_voting: Voters,
-    /// The replicas that reported being voters while no checkpoint was stable. Only a founder of the group does that,
-    /// because a readmission needs a stable checkpoint.
-    seen_founding: Voters,
-    /// Whether this replica has run before, so that `seen_voting` may be incomplete.
-    has_past: bool,
-    /// The nonce of each replica's last answered probe.
-    answered: BTreeMap<ReplicaId, u64>,
-    /// The replicas that probed with two nonces: they lost their disk in between, and may have voted.
-    lost_disk: Voters,
-    /// Whether this replica was voting before its last restart, and its journal lacks the probes that it answered. The
-    /// group had begun by then.
-    voted_before_restart: bool,
-    /// Whether this replica's journal holds every probe that it answered while the group was new.
-    remembers_probes: bool,
-    /// Whether this replica has ever been non-voting, so that other members may still be.
-    was_silent: bool,
-    founding: Founding,
-    /// Whether this replica began to vote before any peer had shown it a decision.
-    pub(super) is_founder: bool,
-}
-
-/// A regency change that this replica asked for on behalf of a non-voting one.
-#[derive(Clone, Copy, Debug)]
-struct Grant {
-    at: Time,
-    /// Whether no checkpoint was stable at the time of the grant. A replica that may have voted waits for a stable
-    /// checkpoint, so such a grant was for a member of a new group.
-    is_founding: bool,
-    /// The highest regency that this replica had asked for before the grant. Its probe replies report that regency, so
-    /// it keeps granting leader changes until the group is past it.
-    through: Regency,
-}
-
-/// The state of a non-voting replica.
-#[derive(Debug)]
-struct Silent {
-    silence: Silence,
-    /// The readmission bounds from before the last restart, which are still valid.
-    known: Option<Until>,
-    answers: BTreeMap<ReplicaId, Answered>,
-    /// When to probe the replicas that have not replied.
-    due: Time,
-}
-
-/// An answer to the current probe.
-#[derive(Clone, Copy, Debug)]
-struct Answered {
-    is_pristine: bool,
-    is_stranger: bool,
-    delivered: InstanceId,
-    wants: Regency,
-}
-
-impl Readmission {
-    /// Restores the state from the journal.
-    pub(crate) fn recover(
-        silence: Option<Silence>,
-        was_silent: bool,
-        has_past: bool,
-        founding: Founding,
-        me: ReplicaId,
-        answered: &[(ReplicaId, u64)],
-    ) -> Self {
-        let silent =
-            silence.map(|silence| Silent { silence, known: silence.until, answers: BTreeMap::new(), due: Time(0) });
-        let remembers = answered.iter().any(|(replica, _)| *replica == me);
-        let mut readmission =
-            Self { voted_before_restart: has_past && silent.is_none() && !remembers, ..Self::default() };
-        for (replica, nonce) in answered {
-            readmission.answer(*replica, *nonce);
-        }
-        Self { silent, has_past, remembers_probes: remembers, was_silent, founding, ..readmission }
-    }
-
-    /// Records a sender whose message shows that it is voting.
-    pub(crate) fn note_sender(&mut self, sender: ReplicaId, message: &Message) {
-        let speaks = match message {
-            Message::Status(status) => !status.is_silent,
-            Message::Propose(_) | Message::Vote(_) | Message::StopData(_) | Message::Checkpoint(_) => true,
-            _ => false,
-        };
-        if speaks {
-            self.seen_voting.insert(sender);
-        }
-        if speaks && matches!(message, Message::Status(status) if status.stable.0 == 0) {
-            self.seen_founding.insert(sender);
-        }
-    }
-
-    /// Records an answered probe. Returns whether its nonce is new for this sender.
-    fn answer(&mut self, sender: ReplicaId, nonce: u64) -> bool {
-        let earlier = self.answered.insert(sender, nonce);
-        if earlier.is_some_and(|earlier| earlier != nonce) {
-            self.lost_disk.insert(sender);
-        }
-        earlier != Some(nonce)
-    }
-
-    /// Whether the sender of a probe has run before and lost its disk. In crash-only mode all members take part when a
-    /// group begins, so every replica that probes later has lost its disk.
-    fn has_lost_disk(&self, sender: ReplicaId) -> bool {
-        self.voted_before_restart || self.lost_disk.contains(sender)
-    }
-
-    /// Cancels the grants whose STOP, sent at `since`, expired without effect. Their replicas may then ask again.
-    pub(super) fn take_back_grants(&mut self, since: Option<Time>) {
-        self.granted.retain(|_, grant| Some(grant.at) != since);
-    }
-
-    pub(crate) fn deadline(&self) -> Option<Time> {
-        self.silent.as_ref().map(|silent| silent.due)
-    }
-
-    /// The journal record that restores the non-voting state.
-    pub(crate) fn record(&self) -> Option<Record> {
-        self.silent.as_ref().map(|silent| Record::Silent(silent.silence))
-    }
-}
-
-impl Silent {
-    /// The readmission bounds that follow from the probe replies. A group with `f = 0` may never yield any, because it
-    /// has lost too much.
-    fn until(&self, me: ReplicaId, founding: Founding, view: &View, window: u64, voting: Voters) -> Option<Until> {
-        // If one peer has a decision and others know nothing, that decision may be all that is left of a group, which
-        // must not be founded again. But once a peer that knew nothing votes as a founder, the decision is among the
-        // first of a new group.
-        let is_being_founded = self.answers.iter().any(|(id, answer)| answer.is_pristine && voting.contains(*id));
-        let has_begun = founding == Founding::Past || self.has_seen_decision() && !is_being_founded;
-        let passed = |answer: &Answered| match answer.is_pristine && !has_begun && view.has_writes() {
-            true => 0,
-            false => answer.delivered.0.saturating_add(2 * window),
-        };
-        let answers = || self.answers.iter();
-        let delivered = lowest_of_quorum(me, view, answers().map(|(id, answer)| (passed(answer), *id)).collect());
-        let regency = lowest_of_quorum(me, view, answers().map(|(id, answer)| (answer.wants.0, *id)).collect());
-        let told = delivered.zip(regency);
-        let told = told.map(|(at, in_)| Until { delivered: InstanceId(at), regency: Regency(in_) });
-        match (told, self.known) {
-            (Some(told), Some(known)) => {
-                Some(Until { delivered: told.delivered.min(known.delivered), regency: told.regency.min(known.regency) })
-            }
-            (told, known) => told.or(known),
-        }
-    }
-
-    fn has_seen_decision(&self) -> bool {
-        self.answers.values().any(|answer| answer.delivered.0 > 0)
-    }
-
-    /// Whether no replica remembers anything that this one may have signed. That holds if all other members, or all
-    /// founders, replied that they never received a statement of this replica or, in crash-only mode, that they have an
-    /// empty history.
-    fn is_newcomer(&self, me: ReplicaId, founding: Founding, view: &View) -> bool {
-        let all = |is_so: fn(&Answered) -> bool| self.answers.values().all(is_so);
-        let knows_nothing = |answer: &Answered| answer.is_pristine && answer.wants.0 == 0;
-        let heard: Voters = self.answers.keys().copied().chain([me]).collect();
-        let has_heard_enough = match founding {
-            Founding::Past => view.is_everybody(heard) && self.has_seen_decision(),
-            Founding::By(founders) if founders.contains(me) && view.may_be_founded_by(founders) => {
-                founders.iter().all(|founder| heard.contains(founder))
-            }
-            Founding::By(_) | Founding::Unknown => view.is_everybody(heard),
-        };
-        has_heard_enough && (all(|answer| answer.is_stranger) || !view.has_writes() && all(knows_nothing))
-    }
-}
-
-/// The smallest number such that this replica and the replicas that report at most that number satisfy
-/// [`View::is_readmission_quorum`].
-fn lowest_of_quorum(me: ReplicaId, view: &View, mut named: Vec<(u64, ReplicaId)>) -> Option<u64> {
-    named.sort_unstable();
-    let mut voters: Voters = [me].into_iter().collect();
-    named.into_iter().find_map(|(number, replica)| {
-        voters.insert(replica);
-        view.is_readmission_quorum(voters).then_some(number)
-    })
-}
+use crate::record::Record;
 
 impl Replica {
     /// Whether this replica is non-voting after a disk loss: it signs no vote, STOPDATA or checkpoint, and proposes
@@ -253,23 +51,25 @@ impl Replica {
         self.readmission.is_founder
     }
 
-    /// Reports this replica's progress to a replica that lost its disk.
+    /// Answers a probe: reports this replica's progress to a replica that started with an empty disk.
     pub(super) fn on_probe(&mut self, now: Time, sender: ReplicaId, nonce: u64, actions: &mut Vec<Action>) -> Handled {
         let probes = &mut self.peers.entry(sender).or_default().probes;
         drop_if(sender == self.me, DropReason::OwnMessage)?;
         drop_if(!probes.take_one(now, self.limits.fetch_interval, PROBES_ANSWERED_MAX), DropReason::RateLimited)?;
-        // The sender has forgotten its STOP, so the STOP no longer counts.
+        // The sender has lost its disk and forgotten any request for a leader change (STOP), so stop counting that
+        // request.
         self.regencies.forget_stop(sender);
         let is_new = self.readmission.answer(sender, nonce);
-        // Once a checkpoint is stable, no reply depends on this record. A delivery is not enough to skip the record,
-        // because a power loss may erase the delivery's own record.
+        // In crash-only mode, journal the probe, to tell after a restart whether the sender is new. Once a checkpoint
+        // is stable, no reply depends on this record. A delivery is not enough to skip the record, because a power loss
+        // may erase the delivery's own record.
         if is_new && !self.view.has_writes() && self.checkpoints.stable_instance().0 == 0 {
             actions.push(Action::Persist(Record::Answered(sender, nonce)));
         }
         let has_lost_disk = self.readmission.has_lost_disk(sender);
-        // Every replica that has voted has probed before, so the journalled probes make up for the senders that a
-        // restart forgets. Replicas that began as voters never probed, but such replicas also vouch for nobody: see
-        // `voted_before_restart`.
+        // This replica may call the sender new only if it remembers who has voted. A restart forgets that, but every
+        // replica that has voted has probed before, so the journalled probes make up for it. Replicas that began as
+        // voters never probed, but such replicas also call nobody new: see `voted_before_restart`.
         let knows_its_past = !self.readmission.has_past || self.readmission.remembers_probes && self.delivered.0 == 0;
         let has_forgotten = self.readmission.founding == Founding::Past && self.delivered.0 == 0;
         let reply = ProbeReply {
@@ -283,7 +83,7 @@ impl Replica {
             delivered: self.history.last(self.delivered),
             wants: self.regencies.highest_asked(),
         };
-        // The offer goes first, so that the sender has it when the reply arrives.
+        // Send the list of pending requests first, so that the probing replica has the list when the reply arrives.
         self.offer_promised(now, sender, actions);
         send(sender, Message::ProbeReply(reply), actions);
         Ok(())
@@ -300,9 +100,9 @@ impl Replica {
         !self.view.is_all_correct(voting)
     }
 
-    /// Whether this replica has neither delivered nor voted. Other replicas' votes do not matter: an ACCEPT that the
-    /// prober may have forgotten needs a WRITE quorum, whose correct members have journalled their votes. Crash-only
-    /// mode has no such quorum, so there the replica must not have seen any instance at all.
+    /// Whether this replica has neither delivered nor voted. Other replicas' votes do not matter: an ACCEPT that a
+    /// replica with a lost disk may have forgotten needs a WRITE quorum, whose correct members have journalled their
+    /// votes. Crash-only mode has no such quorum, so there the replica must not have seen any instance at all.
     fn is_pristine(&self) -> bool {
         let is_untouched = match self.view.has_writes() {
             true => !self.instances.values().any(Instance::has_voted),
@@ -321,7 +121,7 @@ impl Replica {
             wants: reply.wants,
         };
         self.promises.note_answer(sender);
-        // The first reply counts, because a later one reports no less.
+        // Keep each peer's first reply. A later one can only report more progress, which would delay the readmission.
         silent.answers.entry(sender).or_insert(answered);
         Ok(())
     }
@@ -335,7 +135,8 @@ impl Replica {
         }
     }
 
-    /// Probes a peer as soon as its link is up, because the members of a new group start at different times.
+    /// While this replica is non-voting, asks a peer for its progress as soon as its link is up, because the members of
+    /// a new group start at different times.
     pub(super) fn probe(&self, peer: ReplicaId, actions: &mut Vec<Action>) {
         let asking = self.readmission.silent.as_ref().filter(|silent| !silent.answers.contains_key(&peer));
         if let Some(silent) = asking {
@@ -343,7 +144,8 @@ impl Replica {
         }
     }
 
-    /// Probes all peers again, because each reply comes with an offer of the peer's pending requests.
+    /// Probes all peers again, because each reply comes with the list of the peer's pending requests, which this
+    /// replica must fetch before it votes again.
     pub(super) fn probe_again(&self, actions: &mut Vec<Action>) {
         if let Some(silent) = &self.readmission.silent {
             actions.push(Action::Send(Recipients::Others, Message::Probe(silent.silence.nonce)));
@@ -361,7 +163,8 @@ impl Replica {
         self.fetch_promised(actions);
     }
 
-    /// Readmits this replica once all conditions hold. Called after each event.
+    /// Lets this replica vote again after a start with an empty disk, once it cannot contradict anything that it may
+    /// have signed. Called after each event.
     pub(super) fn end_silence_if_due(&mut self, now: Time, actions: &mut Vec<Action>) {
         self.update_bounds(actions);
         let Some(silent) = &self.readmission.silent else { return };
@@ -380,8 +183,8 @@ impl Replica {
             self.readmission.has_past |= until.delivered.0 > 0;
             return self.end_silence(now, actions);
         }
-        // Members of earlier releases grant one leader change, to exactly the regency that is asked for. The cap keeps
-        // the regency numbers from being exhausted.
+        // Ask for the regency that the readmission needs, because members of earlier releases grant only one leader
+        // change, to exactly that regency. The cap keeps the regency numbers from being exhausted.
         let wish = until.regency.next().min(Regency(self.regencies.current.0.saturating_add(2 * self.view.n() as u64)));
         if self.regencies.wants(self.me) < wish {
             self.regencies.reason = Some(StopReason::Readmission);
@@ -392,7 +195,7 @@ impl Replica {
         }
     }
 
-    /// Starts voting again. Sends STOPDATA first if the current regency has not begun.
+    /// Starts voting again. If a leader change is under way, sends STOPDATA to the new leader first.
     fn end_silence(&mut self, now: Time, actions: &mut Vec<Action>) {
         let has_seen_decision = self.readmission.silent.take().is_some_and(|silent| silent.has_seen_decision());
         self.readmission.is_founder = !has_seen_decision && self.delivered.0 == 0;

@@ -2,42 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use super::{FaultModel, GroupSettings};
+use super::{FaultModel, GroupSettings, Misfit, Settled};
 use crate::id::{GroupId, ReplicaId};
 use crate::quorum::{REPLICAS_MAX, View, ViewError, Voters};
-
-/// Why the weights of some settings do not fit a set of members.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Misfit {
-    /// The weights are made for a different number of members.
-    #[error(
-        "delta {delta} with {heavy} heavy consenters is for {expected} consenters (f = {faults}), and there are {actual}"
-    )]
-    Size {
-        /// The number of spare members.
-        delta: usize,
-        /// The number of heavy members.
-        heavy: usize,
-        /// The faults that the weights are made for.
-        faults: usize,
-        /// The number of members that the weights are made for.
-        expected: usize,
-        /// The number of members that the group has.
-        actual: usize,
-    },
-    /// A heavy id is not a member.
-    #[error("heavy names consenter {0}, which is none of them")]
-    NoMember(u32),
-}
-
-/// The result of fitting the written settings to a group's members.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Settled {
-    /// The settings in force, in their canonical form for these members.
-    pub in_force: GroupSettings,
-    /// Why the weights that were written are not in force, if they are not.
-    pub misfit: Option<Misfit>,
-}
 
 impl GroupSettings {
     /// The settings in force for the members with these ids, in ascending order. Weights that do not fit them are

@@ -11,40 +11,14 @@
 //! Once a regency has begun, only a waiting request can end it. So an idle replica that hears nothing from its leader
 //! has the host submit an empty request.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::StopReason;
 use crate::action::{Action, Recipients};
 use crate::id::{InstanceId, Regency, ReplicaId, Time};
 use crate::message::Message;
 use crate::quorum::Voters;
-use crate::replica::Replica;
-
-/// When this replica last heard from each peer, and which leaders it has reported as absent.
-#[derive(Debug, Default)]
-pub(super) struct Absence {
-    /// When this replica started. A peer's silence counts only from this time on.
-    pub(super) listens_since: Time,
-    heard: BTreeMap<ReplicaId, LastHeard>,
-    /// Whether this replica is reporting the leader of its current regency as absent. That regency has not begun.
-    pub(super) is_reporting: bool,
-    /// The leaders that this replica has reported as absent since its last delivery: at most `f`, each once.
-    pub(super) reported: Voters,
-    /// The last regency whose silent leader was tested with an empty request, and since when that leader had been
-    /// silent.
-    tested: Option<(Regency, Time)>,
-}
-
-/// When a peer was last heard, and what its last STATUS said about leadership.
-#[derive(Debug, Default)]
-struct LastHeard {
-    at: Time,
-    /// The peer is non-voting, and does not ask for the regency in which it would vote again.
-    abstains: bool,
-    /// The regency whose leader the peer reports as absent.
-    reports: Option<Regency>,
-}
+use crate::replica::state::Replica;
+use crate::replica::stop_reason::StopReason;
 
 impl Replica {
     /// Records that `sender` is alive. Any message counts, even one that is dropped.
@@ -86,7 +60,7 @@ impl Replica {
         claims.into_iter().nth_back(heads - 1).unwrap_or(self.delivered)
     }
 
-    /// The longest time for which a running replica may go unheard.
+    /// The longest time for which a running replica may go unheard. After that it counts as absent.
     fn silence_max(&self) -> Duration {
         self.limits.status_interval + self.timeout() / 2
     }
@@ -154,7 +128,7 @@ impl Replica {
     }
 
     /// The `wants` field of STATUS: the regency that this replica asks for, or the previous regency while it reports
-    /// the leader as absent.
+    /// the leader as absent. The lower number is how a STATUS encodes that report.
     pub(in crate::replica) fn announced_wish(&self) -> Regency {
         let wanted = self.regencies.wants(self.me);
         match self.leader_timeout.absence.is_reporting && wanted == self.regencies.current {
@@ -168,6 +142,6 @@ impl Replica {
 /// the election timeout of Fabric's sample for Raft.
 const STATUSES_MISSED_MAX: u32 = 10;
 
-/// After how many STATUS intervals of silence a peer's claimed progress stops counting. Several are allowed, because a
-/// replica that catches up is slow to read what the others send.
+/// After how many STATUS intervals of silence the last delivery that a peer has claimed is ignored. Several are
+/// allowed, because a replica that catches up is slow to read what the others send.
 const STATUSES_MISSED_WHILE_BUSY_MAX: u32 = 4;

@@ -1,12 +1,12 @@
 //! The encoding of every protocol value, as one table.
 //!
 //! Other releases send these bytes and journals hold them, so a row never changes and a tag is never reused.
-//! `tests/worlds/encoding.rs` pins them.
+//! `tests/worlds/encoding.rs` compares the encodings with recorded bytes.
 
-use super::wire::{Blob, Format, List, Wire, enums, read_field, structs, write_field};
-use super::{CodecError, Reader, Writer};
 use crate::certificate::{Proof, SignedVote, Vote, VoteKind, Votes, WriteCertificate};
 use crate::checkpoint::{CheckpointVote, Manifest, SignedCheckpoint, StableCheckpoint};
+use crate::codec::wire::{Blob, Format, List, Wire, enums, read_field, structs, write_field};
+use crate::codec::{CodecError, Reader, Writer};
 use crate::id::{Client, Digest, Epoch, FrontendId, InstanceId, Regency, ReplicaId, RequestId, Sequence, SessionId};
 use crate::limits::{
     BATCH_REQUESTS_MAX, DECISIONS_PER_MESSAGE_MAX, INSTANCES_OPEN_MAX, STATE_CHUNK_BYTES, STATE_CHUNKS_MAX,
@@ -117,8 +117,8 @@ impl Wire for Status {
     }
 }
 
-/// A list of requests, each with its length. Their seals are not verified here: [`Sealed::<Message>::open`] does that,
-/// unless a proof covers their digests.
+/// A list of requests, each with its length. The clients' signatures are not verified here: [`Sealed::<Message>::open`]
+/// does that, unless the proof of a decision covers the requests' digests.
 struct Requests;
 
 impl Format<Vec<Sealed<Request>>> for Requests {
@@ -132,7 +132,7 @@ impl Format<Vec<Sealed<Request>>> for Requests {
     }
 }
 
-/// A request without a length, which takes the rest of the input.
+/// The encoding of a request that is a record's last field. It has no length prefix, and takes the rest of the input.
 struct LastRequest;
 
 impl Format<Sealed<Request>> for LastRequest {
