@@ -19,13 +19,16 @@ pub trait Application: Send + 'static {
     /// Why this replica cannot go on. The first such error stops it.
     type Fault: From<HostFault> + std::error::Error + Send + Sync + 'static;
 
-    /// A local instruction, which takes effect between two decisions. `()` if there are none.
+    /// An instruction from the local process, which takes effect between two decisions. `()` if the application has
+    /// none.
     type Control: Send + 'static;
 
-    /// Whether [`Self::on_accepting`] is called. An ACCEPT then waits until the earlier decisions are executed.
+    /// Whether the host calls [`Self::on_accepting`]. If so, each ACCEPT vote waits until the application has executed
+    /// the earlier decisions.
     const WATCHES_ACCEPTS: bool = true;
 
-    /// Whether the application can restart from a checkpoint of any age. One with storage of its own may be unable to.
+    /// Whether the application can restart from a checkpoint of any age. If so, the replica takes ever fewer
+    /// checkpoints while none becomes stable. An application with storage of its own may be unable to.
     const RESTARTS_FROM_ANY_CHECKPOINT: bool = false;
 
     /// Executes the next decision.
@@ -41,24 +44,26 @@ pub trait Application: Send + 'static {
     /// reported.
     fn on_accepting(&mut self, _instance: InstanceId) {}
 
-    /// Called if the application was restored from a checkpoint that this replica took itself. Whatever
-    /// [`Application::flush`] waited for at that checkpoint was durable, so its absence is damage.
+    /// Called at a start if the application was restored from a checkpoint that this replica took itself. All data that
+    /// [`Application::flush`] waited for at that checkpoint was durable, so the application must treat such data as
+    /// damaged if it is missing.
     fn on_own_checkpoint(&self) {}
 
-    /// Whether the application can give its state after the last decision. If not, a checkpoint that is due is skipped.
+    /// Whether the application can give a snapshot of its state after the last decision. If not, the host skips a
+    /// checkpoint that is due.
     fn has_snapshot(&self) -> bool {
         true
     }
 
-    /// The whole replicated state.
+    /// Serialises the whole replicated state.
     fn snapshot(&self) -> Bytes;
 
-    /// The bytes of [`Self::snapshot`] as pieces that may share memory with the state. Checkpoints use these if given,
-    /// and [`Self::snapshot`] otherwise.
+    /// The bytes of [`Self::snapshot`] as a list of buffers, called pieces, that may share memory with the
+    /// application's state. Checkpoints use the pieces if they are given, and [`Self::snapshot`] otherwise.
     ///
-    /// If the pieces are chunked [by piece](mod_smart::checkpoint::Chunking::ByPiece), a piece that stays in its memory
-    /// is not hashed or written at each checkpoint. Equal states must then have equal pieces, also after
-    /// [`Self::restore`].
+    /// With [`Chunking::ByPiece`](mod_smart::checkpoint::Chunking::ByPiece), the chunks of a checkpoint follow the
+    /// borders of the pieces, and a piece that is still the same buffer is not hashed or written at each checkpoint.
+    /// Equal states must then have equal pieces, also after [`Self::restore`].
     ///
     /// A start without a checkpoint calls this method too, so that a state transfer can take pieces from the initial
     /// state.
@@ -72,9 +77,9 @@ pub trait Application: Send + 'static {
     /// This version of the application cannot go on from that snapshot.
     fn restore(&mut self, snapshot: Bytes) -> Result<(), Self::Fault>;
 
-    /// Replaces the state by the concatenation of these pieces, which may be cut anywhere. The state may keep the
-    /// pieces: after a state transfer the unchanged ones are the memory of its own earlier pieces. If this returns
-    /// `None`, the host concatenates them and calls [`Self::restore`]. See also
+    /// Replaces the state by a snapshot that comes as several buffers (pieces), whose borders may be anywhere. The
+    /// application may keep the buffers: after a state transfer, the unchanged ones share memory with its own earlier
+    /// snapshot. If this method returns `None`, the host concatenates the pieces and calls [`Self::restore`]. See also
     /// [`crate::replica::ReplicaBuilder::start_from_pieces`].
     fn restore_pieces(&mut self, _pieces: &[Bytes]) -> Option<Result<(), Self::Fault>> {
         None
@@ -91,50 +96,54 @@ pub trait Application: Send + 'static {
         async { Ok(()) }
     }
 
-    /// Drops what was executed tentatively and is not decided.
+    /// Discards the results of batches that were executed tentatively and are not decided.
     fn retract(&mut self) {}
 
-    /// The [`Event::HandOver`] that the last decision asked for, if any.
+    /// The change of leader ([`Event::HandOver`]) that the last executed decision asked for, if any.
     fn take_hand_over(&mut self) -> Option<Event> {
         None
     }
 
-    /// The body of a request without effect. In an idle group such requests test a silent leader, and readmit a replica
-    /// that lost its disk.
+    /// The body of a request that changes nothing. In an idle group the host submits such requests to test a leader
+    /// that has fallen silent, and to cause the decisions after which a replica that lost its disk may vote again.
     fn no_op(&self) -> Bytes {
         Bytes::new()
     }
 
-    /// When [`Self::on_timer`] is due.
+    /// When the host must next call [`Self::on_timer`]. `None` if no timer runs.
     fn deadline(&self) -> Option<Instant> {
         None
     }
 
-    /// Returns the bodies that this replica orders now as a client of its own. May be called before the deadline.
+    /// Handles the application's timers, and returns request bodies that this replica shall submit in its own name. May
+    /// be called before [`Self::deadline`].
     fn on_timer(&mut self) -> Vec<Bytes> {
         Vec::new()
     }
 
-    /// Follows a local instruction, and returns a body to order for it, if any.
+    /// Handles an instruction from the local process. May return a request body that this replica shall submit in its
+    /// own name.
     fn on_control(&mut self, _control: Self::Control, _replica: &ReplicaStatus) -> Option<Bytes> {
         None
     }
 }
 
-/// Validates the requests that other members pass on, before the replica holds them. Runs in a pool of threads.
+/// Validates the client requests that other members forward, before the replica stores them for ordering. Runs in a
+/// pool of threads.
 pub trait Validator: Send + Sync + 'static {
-    /// Checks requests whose seals are verified.
+    /// Checks requests whose client signatures (seals) are already verified.
     ///
     /// # Errors
-    /// The replica must not hold one of them, or not yet.
+    /// The replica must not store one of the requests, or not yet.
     fn validate(&self, requests: &[Sealed<Request>]) -> Result<(), Rejection>;
 }
 
 /// Why a [`Validator`] does not accept requests.
 pub enum Rejection {
-    /// No correct member forwards such a request, so the sender is reported.
+    /// No correct member forwards such a request, so the sender is reported as misbehaving.
     Malformed(String),
-    /// This replica's state does not permit the request. The sender may be correct and at another point of the order.
+    /// This replica's state does not permit the request. The sender may be correct, and merely have executed more or
+    /// fewer decisions.
     NotPermitted(String),
     /// The request depends on a state that this replica has not reached. If the future yields `true`, the request is
     /// validated again.
@@ -143,11 +152,12 @@ pub enum Rejection {
 
 /// Sends answers to the clients that are connected to this replica.
 pub trait Clients: Debug + Send + Sync + 'static {
-    /// Tells a client whether its request is held. Must not block: a client that misses an answer asks again.
+    /// Tells a client whether this replica has stored its request. Must not block: a client that misses an answer asks
+    /// again.
     fn answer(&self, id: RequestId, digest: Digest, answer: Answer);
 
-    /// Whether frontends wait for [`Answer::Held`]. If not they get none, and their requests reach the disk together
-    /// with the next vote, which saves syncs.
+    /// Whether frontends wait for [`Answer::Held`], the acknowledgement that a request is stored. If not, they get no
+    /// acknowledgements, and their requests reach the disk together with the next vote, which saves syncs.
     fn need_acknowledgements(&self) -> bool {
         true
     }

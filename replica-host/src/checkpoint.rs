@@ -5,9 +5,11 @@
 //! damaged, and a joining replica may be reading the older one. The newest stable state is kept too, however old: the
 //! journal was truncated for it, and the group may need a joining replica before a newer one can become stable.
 //!
-//! A state that is cut by piece takes unchanged chunks from older files, which stay as long as a kept state needs them.
-//! A state shares no file with the state before it, so one damaged file never costs both of the newest two. The price
-//! is that each chunk is written twice. Each saving also verifies a few reused chunks, so that damage does not add up.
+//! A state is hashed and transferred in chunks. If the chunks follow the pieces of the application's snapshot
+//! ([`Chunking::ByPiece`]), a new state takes its unchanged chunks from older files, which stay as long as a kept state
+//! needs them. A state shares no file with the state before it, so one damaged file never costs both of the newest two.
+//! The price is that each chunk is written twice. Each saving also verifies a few reused chunks, so that damage does
+//! not add up.
 //!
 //! # What a loss of power leaves behind
 //!
@@ -51,18 +53,18 @@ use crate::disk::{Disk, DiskError, DiskFile};
 pub struct Checkpoint {
     /// The last instance that the state includes.
     pub instance: InstanceId,
-    /// The replicated part of the protocol core: the session windows.
+    /// The replicated state of the consensus itself: which requests of each client session have been ordered.
     pub sessions: Bytes,
     /// The state of the application.
     pub application: Bytes,
 }
 
-/// A [`Checkpoint`] that shares its memory with the application.
+/// A [`Checkpoint`] whose snapshot shares memory with the application's state, instead of being a copy.
 #[derive(Clone, Debug)]
 pub struct SharedCheckpoint {
     /// The last instance that the state includes.
     pub instance: InstanceId,
-    /// The replicated part of the protocol core: the session windows.
+    /// The replicated state of the consensus itself: which requests of each client session have been ordered.
     pub sessions: Bytes,
     /// The state of the application.
     pub application: Snapshot,
@@ -79,19 +81,20 @@ impl From<Checkpoint> for SharedCheckpoint {
 pub struct CheckpointStore {
     disk: Arc<dyn Disk>,
     group: GroupId,
-    /// Held while files are written and removed.
+    /// A lock that is held while checkpoint files are written and removed.
     changing: Mutex<()>,
     kept: Mutex<Retained>,
-    /// The last state with its chunk digests, if it was cut by piece. Shares memory with the application, except where
-    /// that has changed since.
+    /// The state that was last saved or loaded, with its chunk digests, so that unchanged chunks are not hashed again.
+    /// Only set under [`Chunking::ByPiece`]. Shares memory with the application, except where the application's state
+    /// has changed since.
     hashed: Mutex<Option<ChunkedState>>,
     /// The application's initial state, from which a state transfer may take chunks. See [`Self::begin_with`].
     initial: Mutex<Option<Snapshot>>,
-    /// The instance of the last state, if that state was too large to be saved.
+    /// The instance of the latest checkpoint attempt, if its state was too large to be saved.
     outgrown: Mutex<Option<InstanceId>>,
 }
 
-/// A state whose content was verified once.
+/// The open file of a stored state, and where the state's chunks are. The content was verified once.
 #[derive(Clone, Debug)]
 struct StateFile {
     file: Arc<dyn DiskFile>,
@@ -107,7 +110,7 @@ pub enum CheckpointError {
     /// The state is larger than a checkpoint may be.
     #[error("a state of {bytes} bytes is larger than a checkpoint may be")]
     TooLarge { bytes: usize },
-    /// The file is another group's.
+    /// The checkpoint file belongs to another ordering group.
     #[error("{file} belongs to ordering group {found}, not to {expected}")]
     OtherGroup {
         file: String,
@@ -119,19 +122,19 @@ pub enum CheckpointError {
     /// A state that verified earlier has changed on the disk.
     #[error("{file} is damaged in chunk {index}; nothing of it was given away")]
     Damaged { file: String, index: u32 },
-    /// A state was to be installed under a certificate for another one.
+    /// A transferred state does not match the certificate with which it was to be installed.
     #[error("the state after instance {0} is not the one that its certificate names")]
     OtherState(InstanceId),
 }
 
-/// A file that does not verify. It stays on the disk until newer ones replace it.
+/// A checkpoint file that fails verification. It stays on the disk until newer checkpoints replace it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DamagedFile {
     pub file: String,
     pub reason: String,
 }
 
-/// A checkpoint that can be recovered from.
+/// A stored checkpoint from which a replica can recover.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Found {
     pub checkpoint: Checkpoint,
@@ -139,18 +142,20 @@ pub struct Found {
     pub manifest: Manifest,
     /// Whether this replica took the state itself or received it.
     pub origin: StateSource,
-    /// The certificate of the newest stable state that is kept, else the newest that is known.
+    /// The quorum's certificate for the newest stable state on this disk. If no stored state is stable, the newest
+    /// stored certificate.
     pub stable: Option<StableCheckpoint>,
-    /// Older states that verify.
+    /// The older stored states that pass verification, each with its instance and its chunk digests.
     pub older: Vec<(InstanceId, Manifest)>,
 }
 
-/// What was found when the store was opened.
+/// The checkpoints and the damaged files that [`CheckpointStore::open`] found.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Opened {
     /// The newest checkpoint that verifies.
     pub newest: Option<Found>,
-    /// States and certificates that do not verify, except for files that only remain as sources of chunks.
+    /// The files of states and certificates that fail verification. Old files that are kept only because newer states
+    /// reuse their chunks are not listed.
     pub damaged: Vec<DamagedFile>,
 }
 
@@ -163,9 +168,10 @@ impl CheckpointStore {
         Self::load(disk, group, Loading::Whole).map(|(store, opened, _)| (store, opened))
     }
 
-    /// Like [`CheckpointStore::open`], but returns the application's snapshot as pieces, and leaves it empty in the
-    /// checkpoint. If the state was cut by piece, each chunk has memory of its own, which the store shares until the
-    /// next saving: a piece that the application keeps is not hashed again, nor read again for a state transfer.
+    /// Like [`CheckpointStore::open`], but returns the application's snapshot as a list of buffers (pieces), and leaves
+    /// it empty in the checkpoint. Under [`Chunking::ByPiece`] each chunk has its own buffer, which the store shares
+    /// until the next saving. So a piece that the application keeps is not hashed again, nor read again for a state
+    /// transfer.
     ///
     /// # Errors
     /// The disk fails, or the checkpoints are another group's or a later release's.
@@ -195,8 +201,8 @@ impl CheckpointStore {
                 None => store.load_newest(instance, loading).map(|(state, found)| (state, Some(found))),
                 Some(_) => store.load_state(instance, Loading::Verify).map(|(state, ..)| (state, None)),
             };
-            // A file that is kept only for its chunks may outlive the files that its own state needs. That is no
-            // damage.
+            // An old file may be kept only because newer states reuse its chunks. The files that its own state needs
+            // may then be deleted already, which is no damage.
             let is_only_donor = matches!(loaded, Err(Unusable::Defect(Defect::Chunk { .. })))
                 && newer >= KEPT
                 && !store.kept().certificates.contains_key(&instance);
@@ -226,17 +232,17 @@ impl CheckpointStore {
         *lock(&self.initial) = (application.chunking == Chunking::ByPiece).then_some(application);
     }
 
-    /// Makes a state of our own durable, then removes the states that are not needed any more. Returns the state's
-    /// manifest.
+    /// Durably stores a checkpoint that this replica took itself, then removes the states that are not needed any more.
+    /// Returns the state's manifest: its size and chunk digests.
     ///
     /// # Errors
-    /// The state is too large, or the disk fails. After a disk failure either the older checkpoints still count, or
-    /// this one does already.
+    /// The state is too large, or the disk fails. After a disk failure, a restart finds either the older checkpoints or
+    /// already this one.
     pub fn save(&self, checkpoint: &Checkpoint) -> Result<Manifest, CheckpointError> {
         self.save_shared(&checkpoint.clone().into())
     }
 
-    /// Saves a state like [`CheckpointStore::save`]. If the state is cut by piece, only new chunks are hashed and
+    /// Saves a state like [`CheckpointStore::save`]. Under [`Chunking::ByPiece`], only new chunks are hashed and
     /// written.
     ///
     /// # Errors
@@ -248,15 +254,16 @@ impl CheckpointStore {
         Ok(state.manifest().clone())
     }
 
-    /// Durably changes the checkpoint's origin to [`StateSource::Others`], because the journal that held its mark is
-    /// lost.
+    /// Durably relabels a checkpoint as [`StateSource::Others`] when the journal is lost. Recovery expects the journal
+    /// to hold a `Record::Mark` for a checkpoint that this replica took itself, and would otherwise take the new
+    /// journal for damaged.
     pub fn disown(&self, found: &Found) -> Result<(), CheckpointError> {
         if found.origin == StateSource::Others {
             return Ok(());
         }
         let (disk, instance) = (&*self.disk, found.checkpoint.instance);
         let _one_at_a_time = lock(&self.changing);
-        // The content is copied as it is, so its chunks stay in their places.
+        // The file's content is copied unchanged, so the offsets at which other states find its chunks stay valid.
         let stored = Kind::State.read(disk, self.group, instance, CONTENT_BYTES_MAX, Extent::All);
         let Ok(Content { version, bytes, .. }) = self.classify(Kind::State, instance, stored)? else {
             return Err(CheckpointError::Damaged { file: Kind::State.name(instance), index: 0 });
@@ -293,14 +300,16 @@ impl CheckpointStore {
         self.write_state(checkpoint.instance, StateSource::Others, &state)
     }
 
-    /// Keeps the certificate of a checkpoint that became stable, whether its state is here already or not.
+    /// Stores the quorum's certificate for a checkpoint that became stable, whether or not its state is on this disk
+    /// yet.
     pub fn keep_stable(&self, stable: &StableCheckpoint) -> Result<(), CheckpointError> {
         let _one_at_a_time = lock(&self.changing);
         self.write_certificate(stable)?;
         Ok(self.forget_old()?)
     }
 
-    /// A chunk of the state after this instance; none if that is not kept or has no such chunk.
+    /// Reads and verifies chunk `index` of the state after `instance`. `None` if that state is not stored or has no
+    /// such chunk.
     ///
     /// # Errors
     /// The disk fails, or the chunk is not what was written.
@@ -313,7 +322,7 @@ impl CheckpointStore {
             return Ok(Some(chunk.into()));
         }
         let mut kept = self.kept();
-        // No damage if the state was dropped during the read, together with its files.
+        // A failed read is no damage if the state and its files were deleted during the read.
         if !kept.states.contains_key(&instance) {
             return Ok(None);
         }
@@ -322,13 +331,14 @@ impl CheckpointStore {
         Err(CheckpointError::Damaged { file: Kind::State.name(place.file), index })
     }
 
-    /// Releases the memory that the store shares with the last state. The next saving then hashes its whole state.
+    /// Drops the store's references to the application's latest snapshot, to free that memory. The next saving then
+    /// hashes its whole state.
     pub fn release_memory(&self) {
         *lock(&self.initial) = None;
         *lock(&self.hashed) = None;
     }
 
-    /// Instances of the states that are known to be good, oldest first.
+    /// The instances of the stored states that have passed verification, oldest first.
     #[must_use]
     pub fn instances(&self) -> Vec<InstanceId> {
         self.kept().states.keys().copied().collect()
@@ -348,13 +358,13 @@ impl CheckpointStore {
         later.map(|(instance, state)| (*instance, state.layout.manifest.digest())).collect()
     }
 
-    /// Was the last state too large to be saved?
+    /// Whether the latest checkpoint was left out because its state was too large to be saved.
     #[must_use]
     pub fn is_outgrown(&self) -> bool {
         self.outgrown_at().is_some()
     }
 
-    /// The instance of the last state, if that was too large to be saved.
+    /// The instance of the latest checkpoint, if it was left out because its state was too large to be saved.
     #[must_use]
     pub fn outgrown_at(&self) -> Option<InstanceId> {
         *lock(&self.outgrown)
@@ -397,7 +407,9 @@ impl CheckpointStore {
         Ok(self.forget_old()?)
     }
 
-    /// Lays out a state so that it reuses chunks of the last state but one, and no file that the last state uses.
+    /// Chooses where the chunks of a new state are stored, and returns the content of its file. The state reuses chunks
+    /// of the last state but one, but no file that the last state uses, so one damaged file cannot ruin both of the
+    /// newest states.
     fn lay_out(&self, instance: InstanceId, state: &ChunkedState) -> Result<(Layout, Vec<Bytes>), CheckpointError> {
         self.scrub();
         let present = self.on_disk(Kind::State)?;
@@ -439,7 +451,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 /// How many of the newest good states are always kept: as many as the protocol serves to other replicas.
 pub const KEPT: usize = CHECKPOINTS_KEPT_MAX;
 
-/// Most bytes of a state: what a manifest can describe.
+/// The size limit of a checkpoint's state: the most chunks that a manifest can list, each of full size.
 pub const BYTES_MAX: u64 = STATE_CHUNKS_MAX as u64 * STATE_CHUNK_BYTES as u64;
 
 const CONTENT_BYTES_MAX: u64 = BYTES_MAX + TABLE_BYTES_MAX;

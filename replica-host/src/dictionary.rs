@@ -28,7 +28,7 @@ use std::sync::LazyLock;
 use memchr::memchr;
 use memchr::memmem::Finder;
 
-/// Replaces known certificates by their numbers.
+/// Compresses bytes by replacing each PEM certificate that it has seen before with a number.
 #[derive(Debug, Default)]
 pub struct Packer {
     known: Dictionary<Key>,
@@ -43,17 +43,18 @@ pub struct Unpacker {
 /// Why bytes cannot be unpacked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UnpackError {
-    /// No packer writes such bytes.
+    /// The input is not in the packed format.
     #[error("packed bytes are malformed: {0}")]
     Malformed(&'static str),
-    /// No certificate has this number.
+    /// The input refers to a certificate by this number, but no certificate was defined under it.
     #[error("packed bytes name certificate {0}, which is not defined")]
     Undefined(u64),
 }
 
 impl Packer {
-    /// Appends the packed form of `input` to `output`. `position` is where its first byte will be in the stream.
-    /// Returns false and changes nothing if `input` has no certificate or is longer than [`UNPACKED_BYTES_MAX`].
+    /// Appends `input` to `output`, with known certificates replaced by numbers. `position` is the offset in the stream
+    /// or file at which the first appended byte will be. Returns false and changes nothing if `input` has no
+    /// certificate or is longer than [`UNPACKED_BYTES_MAX`].
     pub fn pack(&mut self, input: &[u8], position: u64, output: &mut Vec<u8>) -> bool {
         if input.len() > UNPACKED_BYTES_MAX {
             return false;
@@ -153,7 +154,7 @@ pub fn has_certificate(input: &[u8]) -> bool {
     find_certificate(input, 0).is_some()
 }
 
-/// Appends a packed form of `input` in which nothing is replaced.
+/// Appends `input` in the packed format, but as one literal, without replacing any certificate.
 pub fn pack_as_it_is(input: &[u8], output: &mut Vec<u8>) {
     push_number(output, input.len() as u64);
     push_literal(output, input);
@@ -167,8 +168,8 @@ pub fn unpacked_length(mut packed: &[u8]) -> Result<usize, UnpackError> {
 #[derive(Debug, Default)]
 struct Dictionary<K> {
     entries: HashMap<K, Known>,
-    /// The bytes inserted since the dictionary was last empty. Replaced entries still count, because only a packer
-    /// replaces any and both ends must count alike.
+    /// The total size of the certificates inserted since the dictionary was last empty. Replaced entries still count:
+    /// only the packer replaces entries, and packer and unpacker must clear their dictionaries at the same point.
     bytes: usize,
 }
 
@@ -248,7 +249,7 @@ fn take_length(rest: &mut &[u8]) -> Result<usize, UnpackError> {
     length.ok_or(UnpackError::Malformed("a length is out of range"))
 }
 
-/// Returns the checksum and the certificate.
+/// Consumes the definition of a certificate from the front of `rest`, and returns its checksum and the certificate.
 fn take_definition<'a>(rest: &mut &'a [u8]) -> Result<(u32, &'a [u8]), UnpackError> {
     let head = rest.split_off(..DEFINITION_HEAD_BYTES).ok_or(CUT_SHORT)?;
     let length = usize::from(u16::from_be_bytes([head[0], head[1]]));
@@ -258,7 +259,7 @@ fn take_definition<'a>(rest: &mut &'a [u8]) -> Result<(u32, &'a [u8]), UnpackErr
     Ok((u32::from_be_bytes([head[2], head[3], head[4], head[5]]), rest.split_off(..length).ok_or(CUT_SHORT)?))
 }
 
-/// Longer input is not packed. This bounds the memory and the time of one call.
+/// The longest input that is packed. This bounds the memory and the time of one call.
 ///
 /// Part of the stored formats and of the link protocol: readers refuse more.
 pub const UNPACKED_BYTES_MAX: usize = 4 << 20;
@@ -268,7 +269,7 @@ pub const UNPACKED_BYTES_MAX: usize = 4 << 20;
 /// Part of the link protocol: both ends must forget at the same point, whatever their releases.
 pub const DICTIONARY_BYTES_MAX: usize = 512 << 10;
 
-/// Most bytes of a definition.
+/// The size limit of a certificate's definition in packed bytes: its length, its checksum and the certificate.
 pub const DEFINITION_BYTES_MAX: usize = DEFINITION_HEAD_BYTES + CERTIFICATE_BYTES_MAX;
 
 const DEFINITION_HEAD_BYTES: usize = 6;

@@ -25,7 +25,7 @@ pub use self::overlay::OverlayDisk;
 
 /// One flat directory of named files. Names never contain a slash.
 pub trait Disk: fmt::Debug + Send + Sync {
-    /// The names that exist, in order.
+    /// The names of all files in the directory, sorted.
     fn list(&self) -> Result<Vec<String>, DiskError>;
 
     /// Makes an empty file under a name that does not exist yet.
@@ -43,7 +43,8 @@ pub trait Disk: fmt::Debug + Send + Sync {
     /// Makes creations, renames and removals durable.
     fn sync_names(&self) -> Result<(), DiskError>;
 
-    /// Whether the path still leads to the directory that was opened. False if that cannot be determined.
+    /// Whether the directory's path still leads to the directory that was opened, and not to a replacement. False if
+    /// that cannot be determined.
     fn is_in_place(&self) -> bool {
         true
     }
@@ -88,7 +89,7 @@ pub trait DiskFile: fmt::Debug + Send + Sync {
     /// Makes the written bytes and the file's length durable. After an error it is unknown which bytes are durable.
     fn sync(&self) -> Result<(), DiskError>;
 
-    /// Advises that these bytes need not stay in memory.
+    /// Advises the system that this range of the file need not stay in the page cache.
     fn release(&self, _bytes: Range<u64>) {}
 
     /// The device and inode, which tell a file from its copy. `None` if they are not known.
@@ -97,12 +98,13 @@ pub trait DiskFile: fmt::Debug + Send + Sync {
     }
 }
 
-/// Rewrites and syncs the readable tail `from..to` of a file, but at least the last [`REWRITTEN_BYTES`] before `to`,
-/// whatever became of earlier attempts.
+/// Writes the bytes `from..to` of a file again and syncs them, so that they are durable even if an earlier sync failed.
+/// Always covers at least the last [`REWRITTEN_BYTES`] before `to`.
 ///
 /// Readable bytes need not be on the disk. After a failed sync the page cache still shows them but marks them clean, so
 /// another sync does nothing. Some disks that fill up fail without an error at first. Writing the same bytes again
-/// repairs both, as long as they are still cached. The first error may be an unreported one of an earlier attempt.
+/// repairs both, as long as they are still cached. The function tries twice, because its first error may be a late
+/// report about an earlier write.
 pub fn write_again(file: &dyn DiskFile, from: u64, to: u64) -> Result<(), DiskError> {
     write_once_more(file, from, to).or_else(|_| write_once_more(file, from, to))
 }
@@ -127,14 +129,15 @@ pub const REWRITTEN_BYTES: u64 = 1024 * 1024;
 #[derive(Debug, thiserror::Error)]
 #[error("cannot {operation} {}: {source}", path.display())]
 pub struct DiskError {
-    /// What was tried, as a verb.
+    /// The operation that failed, as a verb such as "open" or "sync".
     pub operation: &'static str,
     pub path: PathBuf,
     pub source: io::Error,
 }
 
 impl DiskError {
-    /// For an error in reading what was stored: is the file short or gone, or does the disk fail to read it?
+    /// Whether this error of a read means that stored data is lost: the file is too short or gone, or the disk cannot
+    /// read it.
     #[must_use]
     pub fn is_loss(&self) -> bool {
         const EIO: i32 = 5;
@@ -146,8 +149,8 @@ impl DiskError {
         self.source.kind() == io::ErrorKind::PermissionDenied
     }
 
-    /// Would this error occur again after a restart? A lost or forbidden file would; a lack of file descriptors would
-    /// not.
+    /// Whether this error would occur again after a restart. That holds for a lost file and for denied access, but not
+    /// for a lack of file descriptors.
     pub(crate) fn outlasts_a_restart(&self) -> bool {
         self.is_loss() || self.is_denial()
     }

@@ -1,8 +1,8 @@
 //! The proof that a member has signed two votes that contradict each other (docs/audit.md#evidence-of-misbehaviour).
 //!
 //! A correct replica votes once on each [`Subject`]: its vote is durable before it is signed, and after a lost disk it
-//! is silent wherever it may have voted. Every signature names the group, and the [`VoteBinding`] leads from the vote
-//! key to the key that the group's configuration pins. So the proof needs no trust in whoever presents it.
+//! does not vote wherever it may have voted before. Every signature names the group, and the [`VoteBinding`] leads from
+//! the vote key to the key that the group's configuration pins. So the proof needs no trust in whoever presents it.
 //!
 //! Other misbehaviour gives no proof:
 //!
@@ -28,32 +28,32 @@ use mod_smart::{Client, Digest, Epoch, InstanceId, Keyring, Message, ReplicaId, 
 pub use self::detector::{DOUBLE_VOTES_MAX, DoubleVotes};
 use crate::keys::{BindingReject, PinnedKey, VoteBinding, VotePublicKey};
 
-/// Two votes of one member, and the binding of the key that signed them. Only [`DoubleVote::verify`] tells whether they
-/// prove anything.
+/// Two signed votes of one member, and the statement that ties the signing key to that member. They prove misbehaviour
+/// only if [`DoubleVote::verify`] accepts them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DoubleVote {
-    /// Names the group, the member and its vote key.
+    /// The member's signed statement that names the group, the member and its vote key.
     pub binding: VoteBinding,
     pub ballots: [Ballot; 2],
 }
 
-/// A signed vote of any kind.
+/// A signed WRITE, ACCEPT or checkpoint vote, without the voter's name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ballot {
     /// What is voted on.
     pub subject: Subject,
-    /// The batch or state that is voted for.
+    /// The digest of the batch or state that is voted for.
     pub digest: Digest,
     /// The signature of the voter's vote key.
     pub signature: Signature,
 }
 
-/// What a correct replica votes on once at most.
+/// The question that a vote answers. A correct replica votes at most once on each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Subject {
-    /// The WRITE or the ACCEPT of an instance in one epoch.
+    /// The WRITE or the ACCEPT vote of an instance in one epoch (regency).
     Round(VoteKind, InstanceId, Epoch),
-    /// The state after an instance.
+    /// The checkpoint vote on the state after an instance.
     Checkpoint(InstanceId),
 }
 
@@ -63,7 +63,7 @@ pub enum DoubleVoteReject {
     /// The vote key is not the member's in this group.
     #[error(transparent)]
     Binding(#[from] BindingReject),
-    /// The vote key did not sign this vote, counted from 1, for this group.
+    /// The signature of the first (1) or second (2) vote is not one of the member's vote key for this group.
     #[error("vote {0} is not signed by the accused member's vote key for this group")]
     Signature(usize),
     /// The votes have different subjects, so a correct replica may cast both.

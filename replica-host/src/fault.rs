@@ -12,10 +12,10 @@ use crate::disk::DiskError;
 use crate::journal::JournalError;
 use crate::replica::disk_thread::DiskFault;
 
-/// Why the host cannot go on.
+/// A failure of the disk, the journal or a task, after which the replica must stop.
 #[derive(Debug, thiserror::Error)]
 pub enum HostFault {
-    /// Records cannot be made durable.
+    /// The thread that writes the journal has failed, so records cannot be made durable.
     #[error(transparent)]
     Disk(#[from] DiskFault),
     /// A checkpoint cannot be saved.
@@ -24,12 +24,12 @@ pub enum HostFault {
     /// The journal cannot be truncated.
     #[error("journal: {0}")]
     Journal(#[from] JournalError),
-    /// The others know of a vote of this replica that its journal does not hold.
+    /// Other members hold a vote of this replica, in this instance, that its own journal lacks.
     #[error(
         "this replica has voted in instance {0} and does not know of it: its data folder is an older copy or runs twice, or its disk lost what it had said to be written. It begins again like one that lost its disk"
     )]
     Forgotten(InstanceId),
-    /// A task that must run for ever ended.
+    /// The named task, which must run as long as the replica, has ended.
     #[error("the {0} task ended")]
     Ended(&'static str),
 }
@@ -37,7 +37,7 @@ pub enum HostFault {
 /// Why a replica has not started. `E` is the error of the function that makes the application.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError<E> {
-    /// The application cannot be made, or has failed on a decision of the journal.
+    /// The application cannot be constructed, or has failed on a decision that was replayed from the journal.
     #[error(transparent)]
     Application(E),
     /// A folder cannot be made or opened, or another replica holds it.
@@ -70,10 +70,10 @@ pub enum StartError<E> {
     /// The protocol cannot go on from the newest checkpoint.
     #[error(transparent)]
     Recovery(#[from] RecoveryError),
-    /// A flipped bit in the journal of a group of one cannot be set back.
+    /// The disk failed while flipped bits in the journal were corrected, which only the sole member of a group does.
     #[error(transparent)]
     Correction(DiskError),
-    /// The note that this replica has lost votes cannot be looked for or removed.
+    /// The marker file which says that the journal lacks votes cannot be looked for or removed.
     #[error(transparent)]
     LostVotesMarker(io::Error),
     /// The thread that writes the journal cannot be started.
@@ -109,7 +109,7 @@ impl StartError<anyhow::Error> {
     }
 }
 
-/// Where faults are reported. Only the first is kept.
+/// The handle through which a replica's tasks report a fault that must stop the replica. Only the first fault is kept.
 #[derive(Debug)]
 pub struct Faults<F>(mpsc::Sender<F>);
 

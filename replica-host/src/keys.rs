@@ -2,7 +2,8 @@
 //!
 //! The group's configuration pins one long-term key for each member ([`MemberKey`], [`PinnedKey`]). Votes are signed
 //! with a [`VoteKey`] derived from it, and a [`VoteBinding`] ties the two together. [`VoteKeys`] holds the verified
-//! bindings. A client is named by its own key ([`frontend`]). `ed25519` verifies votes and seals.
+//! bindings. A client is named by its own key ([`frontend`]). `ed25519` verifies the signatures of votes and of
+//! requests.
 
 mod ed25519;
 pub mod frontend;

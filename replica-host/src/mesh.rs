@@ -6,9 +6,10 @@
 //! key bindings first. A frame names its group. Known vote keys are sent on every new connection and on every change,
 //! straight from [`VoteKeys`].
 //!
-//! Links may lose messages: the core resends on [`MeshEvent::Connected`], or on its slow timer. So nothing here waits
-//! for a peer. Outgoing frames are queued within bounds, and the oldest are dropped. Unconsumed incoming frames stop
-//! the reading from that one peer. A replica's messages to itself do not pass through here.
+//! Links may lose messages: the core, which is the consensus in `mod-smart`, resends on [`MeshEvent::Connected`], or on
+//! its slow timer. So nothing here waits for a peer. Outgoing frames are queued within bounds, and the oldest are
+//! dropped. Unconsumed incoming frames stop the reading from that one peer. A replica's messages to itself do not pass
+//! through here.
 
 mod acceptor;
 mod announcements;
@@ -52,17 +53,18 @@ use crate::settings::handshake::HandshakeParameters;
 use crate::stages::Stage;
 use crate::tls::identity::TlsIdentity;
 
-/// What a mesh is made of.
+/// What [`Mesh::start`] needs to link one replica with the other members of its group.
 #[derive(Debug)]
 pub struct MeshSetup {
     pub group: GroupId,
-    /// The handshake parameters: the group's members and settings.
+    /// The group's members and shared settings, which this node states in each handshake so that a mismatch can be
+    /// explained.
     pub terms: HandshakeParameters,
-    /// This replica.
+    /// The number of this replica in the group.
     pub me: ReplicaId,
     /// The TLS certificate and key that this node presents to its peers.
     pub identity: TlsIdentity,
-    /// Our own vote key binding; it enters the keyring too.
+    /// This replica's signed statement of its vote key. The mesh sends it to the peers, and adds it to `keyring`.
     pub binding: VoteBinding,
     /// The other replicas.
     pub peers: Vec<ReplicaId>,
@@ -76,26 +78,28 @@ pub struct MeshSetup {
     pub limits: MeshLimits,
 }
 
-/// An event of the mesh.
+/// What the mesh reports to the replica: a change of a link, or a message from a peer.
 #[derive(Debug)]
 pub enum MeshEvent {
-    /// The link to this replica is up (again). It may have missed any message.
+    /// The outbound link to this replica has come up, for the first time or again. The replica may have missed any
+    /// earlier message.
     Connected(ReplicaId),
-    /// The link to this replica is down.
+    /// The outbound link to this replica has gone down.
     Disconnected(ReplicaId),
     /// A message from a replica.
     Frame {
         /// The sender, authenticated by its pinned TLS key.
         from: ReplicaId,
-        /// The bytes, for `Sealed::<Message>::open`.
+        /// The encoded consensus message, not yet verified. `Sealed::<Message>::open` decodes and verifies it.
         message: Bytes,
-        /// The sender's flow-control credit. Keep it until the message has been processed.
+        /// The message's share of the sender's quota of unprocessed bytes. Keep it until the message has been
+        /// processed.
         credit: Credit,
     },
 }
 
-/// A share of what one peer may have in flight between its socket and the core. As long as too much of it is held,
-/// nothing more is read from that peer.
+/// One message's share of the bytes that a peer may have received but not yet processed here. It is returned when
+/// dropped. While the peer's quota is used up, the mesh reads nothing more from that peer.
 #[derive(Debug)]
 #[must_use = "dropping the credit allows the peer to send more"]
 pub struct Credit {
@@ -105,10 +109,10 @@ pub struct Credit {
 /// Why a mesh cannot start.
 #[derive(Debug, thiserror::Error)]
 pub enum MeshError {
-    /// Our own binding does not verify.
+    /// The keyring refuses this replica's own statement (binding) of its vote key.
     #[error("this node's own vote key binding: {0}")]
     Binding(#[from] BindError),
-    /// A peer that is named twice, or that is this replica.
+    /// The list of peers names this replica itself, or names a peer twice.
     #[error("replica {0} is named twice")]
     Repeated(ReplicaId),
 }
@@ -120,13 +124,13 @@ pub struct MeshHandle {
     _until_last: Arc<DropGuard>,
 }
 
-/// The namespace of [`Mesh::start`].
+/// An empty type that only holds the constructor [`Mesh::start`].
 #[derive(Debug)]
 pub struct Mesh;
 
 impl Mesh {
-    /// Starts dialling the peers. Links that peers dial are taken once [`MeshAcceptor::open`] has been given the
-    /// handle. Must be called inside a tokio runtime.
+    /// Starts dialling the peers. Connections that peers dial are accepted only after the returned handle has been
+    /// passed to [`MeshAcceptor::open`]. Must be called inside a tokio runtime.
     pub fn start(setup: MeshSetup) -> Result<(MeshHandle, mpsc::Receiver<MeshEvent>), MeshError> {
         setup.keyring.bind(&setup.binding)?;
         let (events, receiver) = mpsc::channel(setup.limits.events_max(setup.peers.len()));
@@ -169,19 +173,19 @@ impl MeshHandle {
         self.shared.group
     }
 
-    /// Sends a message of the core to one peer. Never waits and never fails, but the message may be lost. Does nothing
-    /// if `to` is this replica.
+    /// Queues an encoded consensus message for one peer. Never waits and never fails, but the message may be lost. Does
+    /// nothing if `to` is this replica.
     ///
     /// # Panics
-    /// The message is longer than a frame can be, which the bounds of the core exclude. [`Self::send_others`] panics
-    /// likewise.
+    /// The message is longer than a frame can be, which the limits of the consensus exclude. [`Self::send_others`]
+    /// panics likewise.
     pub fn send(&self, to: ReplicaId, message: &[u8]) {
         if let Some(peer) = self.shared.peers.get(&to) {
             peer.push(frame::consensus(self.shared.group, message));
         }
     }
 
-    /// Sends a message of the core to every peer. It is encoded once.
+    /// Queues an encoded consensus message for every peer. The frame is built once and shared.
     pub fn send_others(&self, message: &[u8]) {
         let frame = frame::consensus(self.shared.group, message);
         for peer in self.shared.peers.values() {
@@ -197,14 +201,14 @@ impl MeshHandle {
         }
     }
 
-    /// Changes whenever a link with this peer comes up, in either direction. Other dialers of the peer can use it to
-    /// retry at once. `None` if the group has no such peer.
+    /// A counter that changes whenever a link with this peer comes up, in either direction. Other code that dials the
+    /// peer can watch it to retry at once. `None` if the group has no such peer.
     #[must_use]
     pub fn link_up_signal(&self, peer: ReplicaId) -> Option<watch::Receiver<u64>> {
         Some(self.shared.peers.get(&peer)?.up.subscribe())
     }
 
-    /// What happened on the links, by peer.
+    /// The state and the traffic counters of the links with each peer.
     #[must_use]
     pub fn counters(&self) -> Vec<PeerCounters> {
         self.shared.counters()
@@ -224,13 +228,13 @@ impl MeshHandle {
         peers.chain(self.shared.sign_of_own_twin().map(|sign| (self.shared.me, sign))).collect()
     }
 
-    /// Gives [`Self::counters`] at each call, without keeping the mesh alive.
+    /// Returns a function that reads [`Self::counters`] without keeping the mesh alive.
     pub fn weak_counters(&self) -> impl Fn() -> Vec<PeerCounters> + Send + Sync + use<> {
         let shared = Arc::downgrade(&self.shared);
         move || shared.upgrade().map(|shared| shared.counters()).unwrap_or_default()
     }
 
-    /// Ends the mesh, whatever other handles there are.
+    /// Closes all links and stops dialling, even if clones of this handle still exist.
     pub fn close(&self) {
         self.shared.stop.cancel();
     }
@@ -245,7 +249,8 @@ impl MeshHandle {
         &self.shared.keyring
     }
 
-    /// A key that identifies this peer across groups. Every peer that has sent something has one.
+    /// The public key that identifies this peer across groups: its long-term key, or else its TLS client key. Every
+    /// peer that has sent something has one.
     pub(crate) fn key_of(&self, peer: ReplicaId) -> Option<crate::tls::Spki> {
         let directory = &self.shared.peers.get(&peer)?.directory;
         let of_tls = || directory.contacts(peer).into_iter().next().map(|contact| contact.client_key);
@@ -267,18 +272,19 @@ impl MeshHandle {
         self.shared.stop.clone().run_until_cancelled_owned(work)
     }
 
-    /// Records whether the group is out of work. Its members may be gone then, which is not worth a warning.
+    /// Records whether the group has nothing left to order. Its members may be gone then, so failed dials are logged at
+    /// debug level instead of as warnings.
     pub fn set_quiescent(&self, is_quiescent: bool) {
         self.shared.is_quiescent.store(is_quiescent, Ordering::Relaxed);
     }
 
-    /// Notes that somebody has asked for this group although its mesh is closed. The acceptor does so when a member
-    /// dials.
+    /// Records a request to start this group again although its mesh is closed; see [`Self::take_wake_request`]. A
+    /// member that dials the closed mesh has the same effect.
     pub fn knock(&self) {
         self.shared.is_wanted.store(true, Ordering::Relaxed);
     }
 
-    /// Has somebody asked for the group of this closed mesh since the last call?
+    /// Whether somebody has asked, since the last call, to start the group of this closed mesh again.
     #[must_use]
     pub fn take_wake_request(&self) -> bool {
         self.shared.is_wanted.swap(false, Ordering::Relaxed)
@@ -300,11 +306,11 @@ struct Shared {
     peers: BTreeMap<ReplicaId, Arc<PeerState>>,
     events: mpsc::Sender<MeshEvent>,
     stop: CancellationToken,
-    /// Was the group requested after the mesh was closed?
+    /// Whether somebody has asked to start the group again since this mesh was closed.
     is_wanted: AtomicBool,
-    /// Whether the group is out of work, so that absent peers deserve no warning.
+    /// Whether the group has nothing left to order, so that unreachable peers deserve no warning.
     is_quiescent: AtomicBool,
-    /// Rate-limits the log lines about a second process of this replica.
+    /// Rate-limits the warning that a second process seems to run with this replica's keys.
     twin_pace: LogPace,
 }
 
@@ -319,7 +325,7 @@ impl Shared {
     }
 }
 
-/// What the two links with one peer share.
+/// The state of one peer, which the outbound and the inbound link with it share.
 #[derive(Debug)]
 struct PeerState {
     replica: ReplicaId,
@@ -336,20 +342,21 @@ struct PeerState {
     gossip_pace: LogPace,
     /// Rate-limits the log lines about a setting in which this peer differs.
     setting_pace: LogPace,
-    /// Rate-limits the log lines about a second process of this peer.
+    /// Rate-limits the warning that a second process seems to run with this peer's keys.
     twin_pace: LogPace,
     twins: Mutex<Twins>,
-    /// How many more bytes of this peer's messages may be in flight between its socket and the core.
+    /// The peer's quota, in bytes, for messages that are received but not yet processed by the replica.
     inflight: Arc<Semaphore>,
     inbound: Mutex<Inbound>,
     /// Counts the links with this peer that came up, in either direction.
     up: watch::Sender<u64>,
 }
 
-/// The link that the peer has dialled.
+/// The state of the link that a peer has dialled: its current connection, and any ban.
 #[derive(Debug, Default)]
 struct Inbound {
-    /// Cancelled once the link has ended.
+    /// The token that ends the peer's current inbound link when cancelled. It is also cancelled once that link has
+    /// ended by itself.
     current: Option<CancellationToken>,
     banned_until: Option<Instant>,
 }
@@ -389,9 +396,9 @@ impl PeerState {
     }
 
     fn push(&self, frame: Bytes) {
-        // Drop a large frame if the outbox holds it already. A peer behind a slow link asks again while the answer
-        // waits, and votes would queue behind all the copies. Chunks are the only answers of one length of which a
-        // correct peer awaits several.
+        // Drop a large frame if an equal one already waits to be sent. A peer behind a slow link asks again while the
+        // answer waits, and votes would queue behind all the copies. Comparing with a few frames of the same length is
+        // enough: a correct peer awaits several answers of one length only if they are checkpoint chunks.
         if frame.len() > COALESCE_BYTES && self.outbox.holds(&frame, CHUNKS_ASKED_PER_HELPER_MAX) {
             return;
         }
@@ -401,8 +408,8 @@ impl PeerState {
         }
     }
 
-    /// Makes `link` the one inbound link. An older one belongs to a connection that broke unnoticed, or to a
-    /// second process.
+    /// Registers `link` as the peer's only inbound link, and closes an older one. That one belongs to a connection that
+    /// broke unnoticed, or to a second process with the peer's keys, which is logged if it repeats.
     fn replace_inbound(&self, link: CancellationToken, source: IpAddr) {
         let older = self.inbound.lock().unwrap_or_else(PoisonError::into_inner).current.replace(link);
         self.twins().on_inbound(source);

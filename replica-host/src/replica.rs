@@ -4,8 +4,9 @@
 //! mesh -> inbound pool -> replica task -> disk thread -> effects task -> executor -> application
 //!         clients --------^  ^------------ its own events -----|--------------|
 //! ```
-//! All arrows are bounded. The arrow back has a queue of its own, so that a full inbox never keeps a replica from
-//! getting its own votes. Early proposals go from the replica task straight to the mesh.
+//! All arrows are bounded queues. The arrow back has a queue of its own, so that a full inbox never keeps a replica
+//! from getting its own votes. A PROPOSE that need not wait for the journal (an early proposal) goes from the replica
+//! task straight to the mesh.
 
 pub mod actions;
 mod checkpointing;
@@ -73,7 +74,7 @@ use crate::work_pool::WorkPool;
 
 /// What a [`ReplicaBuilder`] needs besides the application, whose faults are of type `F`.
 pub struct ReplicaSetup<F> {
-    /// This replica's number in the view.
+    /// This replica's number among the members in `view`.
     pub me: ReplicaId,
     /// The members, their weights and their fault model.
     pub view: View,
@@ -83,15 +84,16 @@ pub struct ReplicaSetup<F> {
     pub dir: PathBuf,
     /// The folder of the journal, which may be on a disk of its own.
     pub journal_dir: PathBuf,
-    /// Whether the journal waits for the disk.
+    /// Whether each commit of the journal is synced to the disk.
     pub durability: Durability,
     /// Signs votes and this replica's own requests.
     pub vote_key: Arc<VoteKey>,
-    /// What [`crate::mesh::Mesh::start`] returned. The replica's tasks end when this mesh is closed.
+    /// The links to the other members, as [`crate::mesh::Mesh::start`] returned them. The replica's tasks end when this
+    /// mesh is closed.
     pub mesh: (MeshHandle, mpsc::Receiver<MeshEvent>),
     /// Validates the requests that other members pass on.
     pub validator: Arc<dyn Validator>,
-    /// Gets the answers to requests.
+    /// Passes the replica's answers, such as acknowledgements, on to the clients.
     pub clients: Arc<dyn Clients>,
     /// The pool in which the caller verifies its clients' requests. Leader timeouts stretch while it is overloaded.
     pub client_pool: WorkPool,
@@ -99,22 +101,22 @@ pub struct ReplicaSetup<F> {
     /// clients makes a group slower the more it has to do. One member may use all its threads but one, so give the pool
     /// one thread more than there are processors.
     pub member_pool: WorkPool,
-    /// Gets the first fault, after which the caller must stop.
+    /// Where the replica reports a fault. After the first one the caller must stop the replica.
     pub faults: Faults<F>,
 }
 
 /// A running replica, whose application takes instructions of type `C`.
 #[derive(Debug)]
 pub struct ReplicaHandle<C> {
-    /// Takes the verified and validated requests of clients, as [`Event::Request`].
+    /// The queue into which the caller puts its clients' verified and validated requests, as [`Event::Request`].
     pub inbox: mpsc::Sender<Event>,
-    /// Leads to [`Application::on_control`].
+    /// The queue of local instructions for the application, which gets them in [`Application::on_control`].
     pub control: mpsc::Sender<C>,
-    /// Regency, leader and progress.
+    /// The replica's current regency, leader and progress.
     pub status: watch::Receiver<ReplicaStatus>,
-    /// What other members did that no correct one does.
+    /// The counts and proofs of other members' misbehaviour.
     pub misbehaviour: Arc<MisbehaviourCounts>,
-    /// How late the votes of the others are.
+    /// How long after the first vote of a round each other member's vote arrives.
     pub vote_arrivals: Arc<VoteArrivals>,
     /// Latencies and counts of the protocol.
     pub protocol: Arc<ProtocolMetrics>,
@@ -149,22 +151,24 @@ impl<F> ReplicaBuilder<F> {
         self
     }
 
-    /// Makes the replica vote for [large batches](LargeBatches), and propose them once this flag says that all members
-    /// vote for them.
+    /// Makes the replica vote for [batches above the usual size limit](LargeBatches). It also proposes them once the
+    /// caller sets `may_enlarge`, to say that all members vote for them.
     #[must_use]
     pub fn enlarging_batches_once(mut self, may_enlarge: Arc<AtomicBool>) -> Self {
         self.may_enlarge = Some(may_enlarge);
         self
     }
 
-    /// What the caller knows about the beginning of the group.
+    /// Tells the replica what the caller knows about the group's beginning. That matters if the replica starts without
+    /// a journal.
     #[must_use]
     pub const fn founding(mut self, founding: Founding) -> Self {
         self.founding = founding;
         self
     }
 
-    /// The replica submits these request bodies in its own name, or drops them while too many are in flight.
+    /// Sets a queue of request bodies that the replica submits in its own name. It drops them while too many of its
+    /// requests are unacknowledged.
     #[must_use]
     pub fn submitting(mut self, bodies: mpsc::Receiver<Bytes>) -> Self {
         self.bodies = Some(bodies);
@@ -184,8 +188,9 @@ impl<F> ReplicaBuilder<F> {
         launch(self, Form::Whole, move |pieces| make(pieces.map(join_pieces))).await
     }
 
-    /// Like [`Self::start`], for an application with [`Application::restore_pieces`]. `make` gets the snapshot as such
-    /// pieces. A state that was cut by piece is never in one buffer, so a piece that is replaced frees its memory.
+    /// Like [`Self::start`], for an application that implements [`Application::restore_pieces`]. `make` gets the
+    /// snapshot as a list of buffers. A state that was saved with `Chunking::ByPiece` is never copied into one buffer,
+    /// so the application frees memory whenever it replaces a piece.
     ///
     /// # Errors
     /// The disk or the application fails, or what is stored belongs to another group or history.
@@ -203,8 +208,8 @@ async fn launch<A: Application, E: From<A::Fault>>(
     make: impl Fn(Option<Vec<Bytes>>) -> Result<A, E>,
 ) -> Result<ReplicaHandle<A::Control>, StartError<E>> {
     let ReplicaSetup { me, view, limits, dir, journal_dir, durability, mesh: (mesh, events), faults, .. } = setup;
-    // Store the vote keys before the journal exists: a journal without the replica's own binding is taken for one of
-    // the first release.
+    // Store the vote keys before the journal exists. A node takes a journal without its own stored vote key for one
+    // that release 0.1.0 wrote.
     let vote_keys = VoteKeyStore::open(&dir, Arc::clone(mesh.keyring())).map_err(StartError::VoteKeys)?;
     let clock = Clock::slowed_by(vec![setup.client_pool, setup.member_pool.clone()]);
     let (budget, lost_votes) = (DecisionBudget::new(limits.fetch_interval), LostVotesMarker::of(&dir));
@@ -283,7 +288,7 @@ async fn launch<A: Application, E: From<A::Fault>>(
         own_requests: OwnRequests::new(me, session_of_now()),
         taken_over: 0,
     };
-    // What was sent before the restart is sent again, before anything new.
+    // Resend the messages from before the restart, which recovery has collected, ahead of anything new.
     for again in actions::batches(resends) {
         batches.send(again).await.map_err(|_| HostFault::Ended("disk"))?;
     }
@@ -318,8 +323,8 @@ async fn launch<A: Application, E: From<A::Fault>>(
     Ok(handle)
 }
 
-/// Runs the executor, and reports its fault before its queues close, so that the fault comes before those that follow
-/// from it.
+/// Runs the executor, and reports its fault before its queues close. Only the first fault is kept, and other tasks fail
+/// once those queues are closed.
 async fn execute<A: Application>(mut executor: Executor<A>, faults: Faults<A::Fault>) {
     if let Err(fault) = executor.run().await {
         faults.report(fault);
@@ -335,16 +340,18 @@ async fn report_disk<F: From<HostFault>>(thread: DiskThread, faults: Faults<F>) 
 /// The folder of checkpoints, within [`ReplicaSetup::dir`].
 pub const CHECKPOINTS: &str = "checkpoints";
 
-/// Instructions that may wait for the application, and its requests that may wait for the effects task.
+/// The capacity of the queue of local instructions for the application, and of the queue of requests that the
+/// application submits.
 const CONTROLS_MAX: usize = 16;
 
-/// Events that may wait for the replica.
+/// The capacity of the replica's inbox for verified events from members and clients.
 const INBOX_MAX: usize = 1024;
 
-/// Events that a replica may have queued for itself: two votes per open instance in a regency, one STOPDATA per
-/// regency, one checkpoint with its vote per interval, and the requests from the application's timers. After a restart
-/// the replica gets its votes of all open instances again.
+/// The capacity of the queue of events that a replica sends to itself. These are two votes per open instance in a
+/// regency, one STOPDATA per regency, one checkpoint with its vote per interval, and the requests from the
+/// application's timers. After a restart the replica gets its votes of all open instances again.
 const OWN_MAX: usize = 4096;
 
-/// Batches that may wait before the disk thread, and as many after it.
+/// The most batches of actions that wait for the disk thread. As many may wait between that thread and the task that
+/// performs them.
 const BATCHES_MAX: usize = 256;

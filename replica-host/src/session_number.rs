@@ -1,17 +1,17 @@
 //! Numbers of a client's sessions.
 //! Frontends use these numbers, and so do nodes as clients of their own.
 //!
-//! A session is numbered by its start time, so that it is above those of every earlier run. Nodes forget clients that
-//! are silent for long, and then accept no number at or below theirs, nor one far ahead. So a client whose session has
-//! ended needs more than a clock: nodes tell it the lowest open number.
+//! A session is numbered by its start time, so that its number is above those of every earlier run. Nodes forget
+//! clients that are silent for long, and then accept no number at or below those clients' numbers, nor one far ahead.
+//! So a client whose session has ended needs more than a clock: nodes tell it the lowest number that it may use.
 
 use std::time::SystemTime;
 
 use mod_smart::SessionId;
 use mod_smart::limits::SESSION_LEAP_MAX;
 
-/// Why a client is shut out for as long as its group lives. Nodes of the first release took any number, and one at the
-/// end of the range leaves none above it.
+/// The message for a client that can never begin another session in its group. Nodes of release 0.1.0 accepted any
+/// session number, and one at the end of the range leaves no higher one.
 pub const NO_SESSION_LEFT: &str = "no session number is left in this ordering group";
 
 /// A number for a session that begins now: the microseconds since 1970, capped in case the clock is wrong.

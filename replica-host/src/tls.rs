@@ -6,9 +6,9 @@
 //! So the handshake checks only possession of the key, and the server of a private protocol then checks the key from
 //! [`peer_spki`].
 //!
-//! Members are identified by the public keys that the group's configuration pins, or by delegates of those, and not by
-//! an authority. The cryptographic provider is passed explicitly everywhere, because a library must not own a
-//! process-wide default.
+//! Members are identified by the public keys that the group's configuration pins, or by TLS keys that those have signed
+//! (delegates), and not by an authority. The cryptographic provider is passed explicitly everywhere, because a library
+//! must not own a process-wide default.
 
 mod binding;
 mod delegation;
@@ -45,24 +45,25 @@ use crate::net::resolver::resolve;
 use crate::tls::identity::{Resolver, TlsIdentity};
 pub use crate::tls::trusted_clients::TrustedClients;
 
-/// gRPC, over HTTP/2.
+/// The ALPN name of gRPC, which runs over HTTP/2.
 pub const ALPN_GRPC: &[u8] = b"h2";
 
-/// The protocol between the replicas of a group.
+/// The ALPN name of the protocol between the replicas of a group.
 pub const ALPN_MESH: &[u8] = b"ordering-mesh/2";
 
-/// The protocol between a frontend and a node, without control messages. Catch-up, trials, restores and the clients of
-/// the library dial it.
+/// The ALPN name of the protocol between a frontend and a node, in the version without control messages. Nodes dial it
+/// to catch up, to restore a ledger and to test the consenters of a move, and so do the clients of
+/// `replicated-service`.
 pub const ALPN_FRONTEND: &[u8] = b"ordering-frontend/1";
 
-/// The protocol between a frontend and a node, with control messages.
+/// The ALPN name of the protocol between a frontend and a node, in the version with control messages.
 pub const ALPN_FRONTEND_2: &[u8] = b"ordering-frontend/2";
 
-/// The protocol between a frontend and a node, with control messages and a hello that proves an enrolment identity. The
-/// dialer offers both earlier versions too.
+/// The ALPN name of the protocol between a frontend and a node, in the version with control messages and a hello that
+/// proves an enrolment identity. The dialer offers both earlier versions too.
 pub const ALPN_FRONTEND_3: &[u8] = b"ordering-frontend/3";
 
-/// What a node accepts from replicas and frontends, each protocol with its newest version first.
+/// The ALPN names that a node accepts from replicas and frontends, each protocol with its newest version first.
 pub const ALPN_PRIVATE: [&[u8]; 4] = [ALPN_MESH, ALPN_FRONTEND_3, ALPN_FRONTEND_2, ALPN_FRONTEND];
 
 /// The timeout of connecting, including the handshake.
@@ -82,9 +83,10 @@ pub enum ClientAuth {
 /// How a dialled server is authenticated.
 #[derive(Clone, Debug)]
 pub enum ServerTrust {
-    /// By this key, whatever its certificate says: names, dates and issuers change, but the key identifies the member.
+    /// The server must prove this key, whatever its certificate says: names, dates and issuers change, but the key
+    /// identifies the member.
     Pinned(Spki),
-    /// By a valid certificate from one of these authorities for the dialled name.
+    /// The server must present a valid certificate for the dialled name from one of these authorities.
     Authorities(Vec<CertificateDer<'static>>),
 }
 
@@ -140,7 +142,8 @@ pub fn client_config(
     Ok(Arc::new(config))
 }
 
-/// The configuration of a connection to the delegate of a long-term key.
+/// The client configuration that asks a server for its delegate, a TLS key that its long-term key `owner` has signed,
+/// and accepts that key.
 pub(crate) fn client_config_for_delegate(
     identity: &TlsIdentity,
     protocol: &[u8],
@@ -222,7 +225,8 @@ fn server_name(address: &str) -> Result<ServerName<'static>, TlsError> {
     let (host, port) = address.rsplit_once(':').ok_or_else(wrong)?;
     port.parse::<u16>().map_err(|_| wrong())?;
     let host = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
-    // Go dials a name whose last label is a number, which rustls cannot send. A pinned key needs no name.
+    // Go dials a host name whose last label is a number, but rustls refuses it as a server name. Send no name for such
+    // a host: a server with a pinned key needs none.
     let unnamed = |_| ServerName::try_from(format!("{host}.x")).map(|_| std::net::Ipv4Addr::UNSPECIFIED.into());
     ServerName::try_from(host.to_owned()).or_else(unnamed).map_err(|_| wrong())
 }

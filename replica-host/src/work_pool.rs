@@ -35,7 +35,7 @@ pub struct WorkPool {
     clients: Arc<Clients>,
 }
 
-/// The owner of a job: a client, or this node itself.
+/// Whom a job is run for: the key of a client, or `None` for this node itself.
 type Worker = Option<Spki>;
 
 type Job = Box<dyn FnOnce() + Send>;
@@ -49,7 +49,7 @@ pub struct PoolError {
 }
 
 impl WorkPool {
-    /// Starts the threads. At most `jobs_max` jobs have [room](Self::room) at any time.
+    /// Starts a pool of `threads` threads. [`Self::room`] gives out at most `jobs_max` permits at a time.
     pub fn start(name: &'static str, threads: usize, jobs_max: usize) -> Result<Self, PoolError> {
         let threads = WorkThreads::start(name, threads).map_err(|source| PoolError { name, source })?;
         let clients = Arc::new(Clients::new(threads.count()));
@@ -86,12 +86,13 @@ impl WorkPool {
         job: impl FnOnce() -> T + Send + 'static,
     ) -> Option<T> {
         let (done, result) = oneshot::channel();
-        // The caller may have stopped waiting for the result.
+        // Ignore a failure to send the job's result: the caller may have stopped waiting for it.
         let job = Box::new(move || drop(done.send(job())));
         self.turns.lock().unwrap_or_else(PoisonError::into_inner).push(worker, cost, job);
         let turns = Arc::clone(&self.turns);
         self.threads.spawn(move || {
-            // One task is spawned per job; which job it runs is decided only now.
+            // Each job adds one such closure to the threads' queue. The closure takes whichever job is next in the fair
+            // order when a thread becomes free, which need not be the one that added it.
             let next = turns.lock().unwrap_or_else(PoisonError::into_inner).pop();
             if let Some(job) = next {
                 job();

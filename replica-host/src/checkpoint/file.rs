@@ -19,7 +19,7 @@ use mod_smart::{GroupId, InstanceId};
 
 use crate::disk::{Disk, DiskError, DiskFile};
 
-/// What a file holds.
+/// Whether a checkpoint file holds a state or a quorum's certificate for a state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     State,
@@ -35,21 +35,22 @@ pub(super) enum Version {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StateSource {
-    /// This replica took the state itself, after the checkpoint's mark was durable in its journal.
+    /// This replica took the checkpoint itself, after the `Record::Mark` that announces it was durable in the journal.
     Ours,
-    /// The state came by state transfer, or the journal that it belongs to is lost.
+    /// The state came by state transfer, or the journal of the time when this replica took it is lost.
     Others,
 }
 
-/// How much of a file's content is kept in memory. All of it is checked.
+/// How much of a checkpoint file's content a read returns. The checksum is always verified over the whole file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Extent {
     All,
-    /// Of a [`Version::Listed`] file, keep at most this many bytes from the start. Of any other file, keep all.
+    /// Of a file that begins with a list of chunks ([`Version::Listed`]), return at most this many bytes from the
+    /// start. Of any other file, return all.
     Listing(u64),
 }
 
-/// A file and its content.
+/// An open checkpoint file, with the fields of its head and the content that was read.
 pub(super) struct Content {
     pub(super) file: Arc<dyn DiskFile>,
     pub(super) version: Version,
@@ -82,7 +83,7 @@ pub(super) enum Unusable {
     Disk(DiskError),
     OtherGroup(GroupId),
     Defect(Defect),
-    /// The file's checksum is right, but this release does not know the part of its format that is described here.
+    /// The file's checksum is right, but this release does not know its format. The text names the unknown part.
     Unknown(String),
 }
 
@@ -119,12 +120,12 @@ impl Kind {
         }
     }
 
-    /// The name of the file about this instance.
+    /// The name of the file that holds the state or the certificate of the checkpoint after `instance`.
     pub(super) fn name(self, instance: InstanceId) -> String {
         format!("{}{:020}", self.prefix(), instance.0)
     }
 
-    /// The instance that a file with this name is about, if it is of this kind.
+    /// The checkpoint's instance in a file name. `None` if the name is not that of a file of this kind.
     pub(super) fn parse(self, file: &str) -> Option<InstanceId> {
         let instance = InstanceId(file.strip_prefix(self.prefix())?.parse().ok()?);
         (self.name(instance) == file).then_some(instance)
@@ -202,7 +203,8 @@ impl Kind {
         if extend_checksum(crc32c::crc32c(&body), &*file, kept..end)?.to_be_bytes() != checksum {
             return Err(Defect::Checksum.into());
         }
-        // Checked after the checksum, so that a flipped bit is not taken for a later release.
+        // The version is checked after the checksum, so that a flipped bit is not taken for the format of a later
+        // release.
         let version = match reader.u32()? {
             VERSION => Version::Whole,
             version if version == Version::Listed as u32 && self == Self::State => Version::Listed,
@@ -239,7 +241,7 @@ fn extend_checksum(mut sum: u32, file: &dyn DiskFile, part: Range<u64>) -> Resul
     Ok(sum)
 }
 
-/// Opens the file of the state after this instance, to read chunks from it; none if it is missing.
+/// Opens the file of the state after `instance`, to read chunks from it. `None` if the file is missing.
 pub(super) fn open_chunks(disk: &dyn Disk, instance: InstanceId) -> Result<Option<Arc<dyn DiskFile>>, DiskError> {
     match disk.open(&Kind::State.name(instance)) {
         Err(error) if error.source.kind() == io::ErrorKind::NotFound => Ok(None),
@@ -247,7 +249,7 @@ pub(super) fn open_chunks(disk: &dyn Disk, instance: InstanceId) -> Result<Optio
     }
 }
 
-/// Was this file left behind by a saving that was interrupted?
+/// Whether this is the name of a temporary file that an interrupted saving of a checkpoint left behind.
 pub(super) fn is_left_behind(file: &str) -> bool {
     let kinds = [Kind::State, Kind::Certificate];
     kinds.iter().any(|kind| file.strip_suffix(TEMPORARY).is_some_and(|name| kind.parse(name).is_some()))
@@ -261,5 +263,5 @@ const VERSION: u32 = Version::Whole as u32;
 const BLOCK_BYTES: usize = 1 << 20;
 const TEMPORARY: &str = ".new";
 
-/// Most parts of one write: `IOV_MAX` of Linux and macOS.
+/// The most buffers in one vectored write: `IOV_MAX` of Linux and macOS.
 const PARTS_MAX: usize = 1024;

@@ -1,6 +1,7 @@
-//! Where the chunks of a stored state are.
+//! In which checkpoint files, and at which offsets, the chunks of a stored state are.
 //!
-//! A state that was cut by piece lists its chunks. Its file holds only those that it does not take from older files:
+//! The file of a state that is chunked with `Chunking::ByPiece` lists all chunks, but holds only those that the state
+//! does not reuse from older files:
 //!
 //! ```text
 //! count u32 | count times (digest 32 | file u64 | offset u64 | length u32) | own chunks
@@ -19,7 +20,7 @@ use mod_smart::{Digest, InstanceId};
 
 use super::file::{HEAD_BYTES, OVERHEAD_BYTES};
 
-/// The chunks of a state, in order.
+/// The digests and the storage locations of a state's chunks, in the order of the state.
 #[derive(Debug)]
 pub(super) struct Layout {
     pub(super) manifest: Manifest,
@@ -28,7 +29,7 @@ pub(super) struct Layout {
     pub(super) files: BTreeMap<InstanceId, u64>,
 }
 
-/// Where a chunk is.
+/// The location of a chunk: the checkpoint whose file holds it, and the byte range in that file.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Place {
     pub(super) file: InstanceId,
@@ -48,7 +49,8 @@ impl Layout {
         Self { manifest, places, files: BTreeMap::from([(file, OVERHEAD_BYTES + bytes as u64)]) }
     }
 
-    /// Lays out a state that takes what it can from the usable files of `donor`. Returns the content of its file too.
+    /// Lays out a state so that it reuses as many chunks as it can from the files of the older state `donor`, as far as
+    /// `is_usable` allows them. Also returns the content of the new state's own file.
     pub(super) fn listed(
         file: InstanceId,
         state: &ChunkedState,
@@ -79,7 +81,8 @@ impl Layout {
         (Self { manifest, places, files }, content)
     }
 
-    /// Reads the list at the start of a file's content. The caller fills in `files`.
+    /// Decodes the list of chunks at the start of a state file's content. The caller must fill in the file sizes,
+    /// `files`.
     pub(super) fn decode(file: InstanceId, content: Bytes) -> Result<Self, CodecError> {
         let entries = Reader::new(content).list(STATE_CHUNKS_MAX, ENTRY_BYTES, |reader| {
             let digest = Digest(reader.array()?);
@@ -95,8 +98,8 @@ impl Layout {
         Ok(Self { manifest, places, files: BTreeMap::new() })
     }
 
-    /// The chunks of this layout that a state with the manifest `wanted` should reuse, and the sizes of their files. A
-    /// file qualifies only if at least half of it is needed.
+    /// The stored chunks that a new state with the manifest `wanted` should reuse from this layout, and the sizes of
+    /// their files. A file qualifies only if the new state needs at least half of it.
     fn offer(
         &self,
         wanted: &Manifest,
@@ -116,5 +119,5 @@ impl Layout {
 
 const ENTRY_BYTES: usize = 32 + 8 + 8 + 4;
 
-/// Most bytes of the list of chunks.
+/// The size limit of the list of chunks at the start of a state file.
 pub(super) const TABLE_BYTES_MAX: u64 = (4 + ENTRY_BYTES * STATE_CHUNKS_MAX) as u64;

@@ -13,19 +13,20 @@ use super::layout::{Layout, TABLE_BYTES_MAX};
 use super::{CONTENT_BYTES_MAX, Checkpoint, CheckpointError, CheckpointStore, DamagedFile, Found, StateFile, lock};
 use crate::disk::{DiskError, DiskFile, unknown_format};
 
-/// What a stored state is loaded for.
+/// The form in which the caller wants a stored state.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Loading {
-    /// To be returned in one buffer.
+    /// Return the state in one buffer.
     Whole,
-    /// To be returned with each chunk in memory of its own, if the state was cut by piece.
+    /// Return each chunk in a buffer of its own, if the state is stored as a list of chunks.
     Pieces,
     Verify,
 }
 
 impl CheckpointStore {
-    /// The chunks with these digests that a kept state or the initial one has. Those of the last state that was cut by
-    /// piece share its memory. The others are read and verified, and left out if that fails.
+    /// Finds the chunks with these digests in the stored states and in the application's initial state, so that a state
+    /// transfer need not fetch them. Chunks that are still in memory are shared, not copied. The others are read and
+    /// verified, and left out if that fails.
     #[must_use]
     pub fn find_chunks(&self, digests: &BTreeSet<Digest>) -> BTreeMap<Digest, Bytes> {
         let mut found = {
@@ -52,8 +53,8 @@ impl CheckpointStore {
         found
     }
 
-    /// Checks the `nth` kept state and its certificate as a start would, and returns the state's size in bytes. `None`
-    /// if there is no such state.
+    /// Verifies the `nth` oldest stored state and its certificate as a restart would, and returns the state's size in
+    /// bytes. `None` if there is no such state.
     pub(crate) fn verify(&self, nth: usize) -> Option<Result<Result<u64, DamagedFile>, CheckpointError>> {
         let kept = self.kept();
         let (instance, bytes) = kept.states.iter().nth(nth).map(|(at, state)| (*at, state.layout.manifest.bytes()))?;
@@ -67,7 +68,7 @@ impl CheckpointStore {
         let is_kept =
             kept.states.contains_key(&instance) && kept.certificates.contains_key(&instance) == has_certificate;
         match &loaded {
-            // No damage if the state was dropped during the check, together with its files.
+            // A failure is no damage if the state and its files were deleted during the check.
             Err(_) if !is_kept => return Some(Ok(Ok(0))),
             // A state that differs from the quorum's is reported elsewhere, where the checkpoint votes are compared.
             Err(Unusable::Defect(Defect::NotTheQuorums)) => return Some(Ok(Ok(bytes))),
@@ -77,8 +78,8 @@ impl CheckpointStore {
         Some(self.classify(kind, instance, loaded.map(|()| bytes)))
     }
 
-    /// Verifies a state, and returns the parts that it is the concatenation of. With [`Loading::Verify`] they may be
-    /// left out.
+    /// Reads and verifies a stored state. Returns its file, origin and format, and the buffers whose concatenation is
+    /// the state. With [`Loading::Verify`] the buffers may be left out.
     pub(super) fn load_state(
         &self,
         instance: InstanceId,
@@ -94,7 +95,7 @@ impl CheckpointStore {
                 layout.files.insert(instance, file.len()?);
                 self.measure_files(&mut layout)?;
                 // Reserve the buffer once, because growing it would hold a large state twice. The files' sizes cap the
-                // reservation: places may overlap, so the manifest alone could claim any size.
+                // reservation: the listed chunks may overlap in their files, so the list alone could claim any size.
                 let capacity = layout.manifest.bytes().min(layout.files.values().sum());
                 let mut whole = Vec::with_capacity(if loading == Loading::Whole { capacity as usize } else { 0 });
                 let mut chunks = Vec::new();
@@ -117,7 +118,8 @@ impl CheckpointStore {
         Ok((StateFile { file, layout: Arc::new(layout) }, origin, version, parts))
     }
 
-    /// Notes the size of each file that a layout names, and checks that every chunk lies within its file.
+    /// Records in `layout` the size of each file that holds one of its chunks, and checks that every chunk lies within
+    /// its file.
     fn measure_files(&self, layout: &mut Layout) -> Result<(), Unusable> {
         for (index, place) in (0..).zip(&layout.places) {
             let defect = || Defect::Chunk { index, file: place.file };
@@ -162,7 +164,8 @@ impl CheckpointStore {
         Ok(stable)
     }
 
-    /// Reports a defective file as damaged. A failing disk, or a file of another group, is an error.
+    /// Sorts the failure to load a checkpoint file. A defective file gives the inner error, which the replica survives.
+    /// A failing disk, or a file of another group or a later release, gives the outer error.
     pub(super) fn classify<T>(
         &self,
         kind: Kind,
@@ -180,7 +183,8 @@ impl CheckpointStore {
     }
 }
 
-/// Reads a chunk of a layout from the file that holds it; none if the file is too short or holds other bytes.
+/// Reads chunk `index` of a state from the file that holds it. `None` if the file is too short or the chunk's digest
+/// does not match.
 pub(super) fn read_verified(file: &dyn DiskFile, layout: &Layout, index: u32) -> Result<Option<Vec<u8>>, DiskError> {
     let place = layout.places[index as usize];
     if place.offset.saturating_add(place.bytes.into()) > file.len()? {

@@ -1,4 +1,5 @@
-//! Which checkpoints stay on the disk, and the scrubbing of the chunks that they take from older files.
+//! Decides which checkpoints stay on the disk, and periodically verifies (scrubs) the chunks that they reuse from older
+//! files.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,9 +18,10 @@ use crate::disk::DiskError;
 pub(super) struct Retained {
     pub(super) states: BTreeMap<InstanceId, StateFile>,
     pub(super) certificates: BTreeMap<InstanceId, StableCheckpoint>,
-    /// Files in which a chunk could not be read. New states take nothing from them.
+    /// The state files, by instance, in which a chunk could not be read or verified. New states reuse no chunks from
+    /// them.
     pub(super) spoiled: BTreeSet<InstanceId>,
-    /// The digest and the file of the chunk that was scrubbed last.
+    /// The digest and the file of the reused chunk that was verified last. The next scrub continues after it.
     scrubbed: Option<(Digest, InstanceId)>,
 }
 
@@ -48,7 +50,8 @@ impl CheckpointStore {
         Ok(())
     }
 
-    /// Verifies the next few reused chunks. A file that fails is spoiled, so the next states write its chunks anew.
+    /// Verifies the next few chunks that stored states reuse from older files. If one fails, its file is not reused any
+    /// more, so the next states write those chunks anew.
     pub(super) fn scrub(&self) {
         let due = self.kept().next_to_scrub();
         for (layout, index) in due {
@@ -76,15 +79,16 @@ impl Retained {
         })
     }
 
-    /// Whether the state after `instance`, which is older than all kept ones, would be kept too. If not, its file is at
-    /// most a source of chunks.
+    /// Whether the state after `instance`, which is older than all states loaded so far, must be kept too. If not, its
+    /// file matters at most because newer states reuse its chunks.
     pub(super) fn would_keep_older(&self, instance: InstanceId) -> bool {
         let may_be_base = self.states.len() < UNSTABLE_KEPT || self.certificates.contains_key(&instance);
         self.states.len() < KEPT || may_be_base && self.base().is_none()
     }
 
-    /// The next reused chunks to verify. They take turns in the order of their digests: chunk numbers shift from state
-    /// to state, and in the order of files the turn might never return to the oldest.
+    /// Picks the next few reused chunks to verify, as a layout and a chunk index each. Chunks take turns in the order
+    /// of their digests: chunk numbers shift from state to state, and in the order of files the turn might never return
+    /// to the oldest file.
     fn next_to_scrub(&mut self) -> Vec<(Arc<Layout>, u32)> {
         let mut reused = BTreeMap::new();
         for (instance, StateFile { layout, .. }) in &self.states {
@@ -103,7 +107,8 @@ impl Retained {
         due
     }
 
-    /// Keeps the newest states and the newest stable one, and of the certificates those of kept states and the newest.
+    /// Forgets all states but the newest ones and the newest stable one. Forgets all certificates but the newest and
+    /// those of the remaining states.
     fn forget_old(&mut self) {
         let base = self.base().map(StableCheckpoint::instance);
         let mut newer = self.states.len();
@@ -118,9 +123,10 @@ impl Retained {
     }
 }
 
-/// How many states newer than the newest stable one are kept. More than `KEPT`, because further states are saved while
-/// a certificate is on its way here.
+/// The most states that are kept beyond the newest stable one. More than `KEPT`, because further states are saved while
+/// the quorum's signatures for an earlier one are still on their way.
 const UNSTABLE_KEPT: usize = KEPT + 2;
 
-/// How many reused chunks each saving verifies: at most 1 MiB to read and hash.
+/// How many chunks that are reused from older files are verified each time a checkpoint is saved: at most 1 MiB to read
+/// and hash.
 pub(super) const SCRUBBED_PER_SAVE: usize = 4;

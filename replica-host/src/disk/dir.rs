@@ -24,8 +24,8 @@ pub struct DirDisk {
     /// lives: two processes with one journal would vote twice. Declared before `_lock` and thus released first, so
     /// whoever gets the lock file finds the directory free.
     folder: Lock,
-    /// The lock file. It may be deleted, unlike the directory, but is the only lock that earlier releases and other
-    /// machines on a file server see.
+    /// The locked file `lock` in the directory. Somebody may delete it, unlike the directory, but it is the only lock
+    /// that earlier releases and other machines on a file server see.
     _lock: Option<Lock>,
 }
 
@@ -47,8 +47,8 @@ impl DirDisk {
     /// The directory cannot be made or written, or another process holds it.
     pub fn open(root: impl Into<PathBuf>) -> Result<Self, DiskError> {
         let Self { root, folder, .. } = Self::open_shared(root)?;
-        // A symbolic link may have hidden the directory from `private::tighten`. Failure is ignored, because not every
-        // volume lets a mode be changed.
+        // Take other users' access away here too, because `private::tighten` misses a directory behind a symbolic link.
+        // Failure is ignored, because not every volume lets a mode be changed.
         drop(call("change the mode of", &root.as_path().into(), || private::close(&folder.0)));
         let path: Arc<Path> = root.join(LOCK_NAME).into();
         let lock = call("open", &path, || private::options().create(true).truncate(false).write(true).open(&path))?;
@@ -60,8 +60,8 @@ impl DirDisk {
         Self { root, folder, _lock: Some(Lock(lock)) }.with_folder_locked(File::try_lock)
     }
 
-    /// Opens the directory, after making it if need be, without locking it. For writers that never use each other's
-    /// names.
+    /// Opens the directory, after making it if need be, without locking it. For writers that share a directory but
+    /// never use the same file names.
     pub fn open_shared(root: impl Into<PathBuf>) -> Result<Self, DiskError> {
         Self::open_creating(root.into(), private::create_folder)
     }
@@ -99,7 +99,7 @@ impl DirDisk {
         let path: Arc<Path> = self.root.as_path().into();
         match call("lock", &path, || Ok(try_lock(&self.folder.0)))? {
             Err(TryLockError::WouldBlock) => Err(busy(&path)),
-            // Some network file systems cannot lock a directory.
+            // An error other than "locked" is ignored, because some network file systems cannot lock a directory.
             Ok(()) | Err(TryLockError::Error(_)) => Ok(self),
         }
     }
@@ -109,7 +109,7 @@ impl DirDisk {
         self.open_with(name, OpenOptions::new().read(true))
     }
 
-    /// Where the files are.
+    /// The path of the directory.
     #[must_use]
     pub fn root(&self) -> &Path {
         &self.root
@@ -168,7 +168,7 @@ impl Disk for DirDisk {
 struct DirFile {
     path: Arc<Path>,
     file: File,
-    /// The offset below which the page cache was told to drop the file.
+    /// The kernel has been advised to drop the file from the page cache up to this offset.
     uncached: AtomicU64,
 }
 
@@ -207,7 +207,7 @@ impl DiskFile for DirFile {
                 Err(Errno::EINTR) => 0,
                 written => written?,
             };
-            // The write may be partial.
+            // The vectored write may have been partial, so write the rest of each part separately.
             let mut begin = offset;
             for part in parts {
                 let done = written.min(part.len());
@@ -231,7 +231,7 @@ impl DiskFile for DirFile {
 
     fn release(&self, bytes: Range<u64>) {
         let (start, len) = (bytes.start as i64, (bytes.end - bytes.start) as i64);
-        // Only advice: the data is safe whether or not it is taken.
+        // Errors are ignored: this is only advice, and the data is safe whether or not the kernel takes it.
         let _ = posix_fadvise(&self.file, start, len, PosixFadviseAdvice::POSIX_FADV_DONTNEED);
     }
 
@@ -240,7 +240,8 @@ impl DiskFile for DirFile {
     }
 }
 
-/// The operation and the file for which this process has waited longest, among all its disks, and for how long.
+/// The oldest disk operation of this process that has not returned yet, with its path and how long it has lasted. Shows
+/// a disk that hangs.
 pub fn longest_wait() -> Option<((&'static str, Arc<Path>), Duration)> {
     CALLS.oldest()
 }
@@ -268,8 +269,8 @@ const LOCK_NAME: &str = "lock";
 /// How much of a file's end stays in the page cache, because [`write_again`](super::write_again) repairs only what is
 /// still cached.
 const CACHED_TAIL_BYTES: u64 = 2 * REWRITTEN_BYTES;
-/// Ranges dropped from the page cache are aligned to this, its largest unit. A unit that a range covers only in part is
-/// not dropped.
+/// Ranges that are dropped from the page cache are aligned to this size, that of the cache's largest pages. The kernel
+/// does not drop a page that a range covers only in part.
 const UNCACHED_STEP_BYTES: u64 = 2 << 20;
 
 #[cfg(test)]

@@ -1,9 +1,9 @@
 //! A disk in memory that loses what was not synced, to simulate crashes.
 //!
-//! Every file has two contents, what a reader sees and what would survive a loss of power; so has the list of names. A
-//! crash puts the second in place of the first, except for the parts a caller picks to survive, sector by sector: disks
-//! write back in any order. After a sync that failed, nothing of what it was for is written later, though readers see
-//! it until then.
+//! Every file has two contents: what a reader sees, and what would survive a loss of power. So has the list of names. A
+//! crash puts the second in place of the first, except for the parts that the caller picks to survive, sector by
+//! sector, because disks write back in any order. The bytes of a failed sync are never written later, although readers
+//! see them until the next crash.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -23,20 +23,21 @@ pub struct MemDisk {
 /// Something that was not synced when the power failed, and may have reached the disk all the same.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unsynced<'a> {
-    /// The creation or removal of this name, or its passing to another file.
+    /// An unsynced change of this file name: its creation, its removal, or a rename onto it.
     Name(&'a str),
-    /// The 512 bytes of this file from this offset on.
+    /// The unsynced 512-byte sector at this offset of this file.
     Sector(&'a str, u64),
 }
 
 impl MemDisk {
-    /// Loss of power: nothing survives but what was synced. Files opened before are dead; failures end.
+    /// Simulates a loss of power, in which only what was synced survives. Files that were opened before become
+    /// unusable, and simulated failures end.
     pub fn crash(&self) {
         self.crash_torn(&mut |_| false);
     }
 
-    /// Loss of power in which the caller picks what survives of what was not synced. Asked for names first, then for
-    /// sectors file by file, in order.
+    /// Simulates a loss of power in which `survives` picks which unsynced changes reach the disk all the same. It is
+    /// asked about names first, then about sectors, file by file and in order.
     pub fn crash_torn(&self, survives: &mut dyn FnMut(Unsynced<'_>) -> bool) {
         let mut state = self.state();
         state.generation += 1;
@@ -99,7 +100,7 @@ impl MemDisk {
         self.state().syncs
     }
 
-    /// What a reader of this file sees, if there is one.
+    /// The bytes that a reader of this file sees, synced or not. `None` if there is no such file.
     #[must_use]
     pub fn content(&self, name: &str) -> Option<Vec<u8>> {
         let state = self.state();
@@ -202,7 +203,7 @@ struct State {
     names_synced: BTreeMap<String, u64>,
     files: BTreeMap<u64, Content>,
     files_made: u64,
-    /// How many crashes there have been. A file handle from an earlier generation is dead.
+    /// How many crashes there have been. A file handle that was opened before the latest crash fails all operations.
     generation: u64,
     failure: Option<Failure>,
     lacks_descriptors: bool,
@@ -294,7 +295,7 @@ impl Content {
         if new.is_empty() {
             return;
         }
-        // Most writes follow the one before.
+        // Merge the new range with the dirty ranges that it touches. Most writes append, so few ranges have to move.
         let first = self.dirty.partition_point(|range| range.end < new.start);
         let last = first + self.dirty[first..].partition_point(|range| range.start <= new.end);
         for range in self.dirty.drain(first..last) {

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::{DirDisk, Disk, DiskError, DiskFile, MemDisk};
 
-/// A directory with changes in memory. Clones share them.
+/// A directory that is only read, with all changes to it kept in memory. Clones share the changes.
 #[derive(Clone, Debug)]
 pub struct OverlayDisk {
     below: Arc<DirDisk>,
@@ -18,7 +18,7 @@ pub struct OverlayDisk {
     untouched: Arc<Mutex<BTreeSet<String>>>,
 }
 
-/// A file that was untouched when it was opened.
+/// A file that was opened in the real directory. Its first change copies it into memory.
 #[derive(Debug)]
 struct OverlayFile {
     disk: OverlayDisk,

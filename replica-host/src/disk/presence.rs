@@ -8,7 +8,7 @@ use std::path::Path;
 
 use super::DiskError;
 
-/// What is at the path, behind any symbolic links.
+/// The metadata of the file or folder at `path`, following symbolic links. `None` if nothing is there.
 pub fn find(path: &Path) -> Result<Option<Metadata>, DiskError> {
     match fs::metadata(path) {
         Ok(found) => Ok(Some(found)),

@@ -1,4 +1,5 @@
-//! The modes of what a process stores. Other users of the machine get no access, whatever the umask is.
+//! The permissions of the files and folders that a process creates. Other users of the machine get no access, whatever
+//! the umask is.
 //!
 //! The umask still decides about the group, so that operators can share a folder. Create every file and folder of
 //! ledgers, journals and keys through this module.
@@ -14,7 +15,7 @@ use super::presence::is_foreign;
 
 /// The mode of a private key, and of a socket for the process's user alone.
 pub const OWNER_ONLY_MODE: u32 = 0o600;
-/// The mode of an audit log. A log shipper in the group may read it, and never write.
+/// The mode of an audit log. A log shipper in the file's Unix group may read it, but not write it.
 pub const AUDIT_FILE_MODE: u32 = 0o640;
 /// The mode of the folder of an audit log.
 pub const AUDIT_FOLDER_MODE: u32 = 0o750;
@@ -43,7 +44,7 @@ pub fn create_new(path: &Path) -> io::Result<File> {
     options().read(true).write(true).create_new(true).open(path)
 }
 
-/// A new file for a secret, which the group cannot read either.
+/// Creates a new file for a secret, which only its owner can read.
 pub fn create_secret(path: &Path) -> io::Result<File> {
     options().mode(OWNER_ONLY_MODE).write(true).create_new(true).open(path)
 }
@@ -131,7 +132,7 @@ impl Walk {
     fn visit(&mut self, path: &Path) {
         let is_due = |found: &Metadata| is_open(found) && (found.is_dir() || found.is_file());
         let Some(found) = fs::symlink_metadata(path).ok().filter(is_due) else { return };
-        // A symbolic link or a pipe may have replaced the entry since it was examined.
+        // Follow no link and do not block: a symbolic link or a pipe may have replaced the entry since it was examined.
         let opened = OpenOptions::new().read(true).custom_flags(O_NOFOLLOW | O_NONBLOCK).open(path);
         if opened.is_ok() && found.is_dir() {
             self.folders.push(path.to_owned());
@@ -146,8 +147,8 @@ impl Walk {
     }
 }
 
-/// The most entries that are visited in one folder. An archive has a file for each block, and the folder's own mode
-/// protects the rest.
+/// The most entries of one folder whose modes are tightened. An archive of blocks has a file for each block, and the
+/// folder's own mode protects the remaining entries.
 const ENTRIES_MAX: usize = 10_000;
 
 #[cfg(test)]

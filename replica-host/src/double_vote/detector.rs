@@ -1,7 +1,7 @@
 //! Finds double votes among the votes that members send.
 //!
-//! The core reports a double vote too, but only in an instance that is still open, and without the signatures. No
-//! decision depends on what is found here.
+//! The consensus in `mod-smart` reports a double vote too, but only in an instance that is still open, and without the
+//! signatures. No decision depends on what this module finds.
 //!
 //! The detector sees only the votes that a member sends directly, and remembers one of each kind for 64 instances. A
 //! member is not caught if, between the two conflicting votes, it sends one that displaces the first.
@@ -65,9 +65,10 @@ impl DoubleVotes {
     }
 }
 
-/// The most double votes that are kept of one member. One is proof enough.
+/// The most proofs of double voting that are kept for one member. A single one already shows that the member is faulty.
 pub const DOUBLE_VOTES_MAX: usize = 8;
 
-/// For how many instances votes are remembered: the widest window, plus the instances that a replica buffers beyond it.
+/// For how many instances each member's votes are remembered: the most instances that can be open at once, plus those
+/// beyond them for which a replica buffers votes.
 const INSTANCES: usize = 64;
 const KINDS: usize = CHECKPOINT as usize + 1;

@@ -1,11 +1,11 @@
-//! Addresses that others will dial.
+//! Checks an address in the form `host:port` that other machines will dial.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 /// The host and the port of `host:port`. An IPv6 host keeps its brackets, because Fabric joins the two with a colon.
 ///
 /// # Errors
-/// Nobody can dial the address. The error goes on a sentence that begins with it.
+/// Nobody can dial the address. The error text completes a sentence whose subject is the address, as in "is a URL".
 pub fn host_and_port(text: &str) -> Result<(&str, u16), &'static str> {
     if text.contains("://") {
         return Err("is a URL; write host:port without a scheme");
@@ -42,7 +42,8 @@ fn check_host(host: &str) -> Result<(), &'static str> {
     }
 }
 
-/// Names of containers may have underscores, which resolvers accept.
+/// Whether `host` is a valid DNS name. Underscores are allowed, because names of containers may have them and resolvers
+/// accept them.
 fn is_name(host: &str) -> bool {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
     let is_label = |label: &str| (1..=63).contains(&label.len()) && label.bytes().all(is_allowed);

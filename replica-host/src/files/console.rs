@@ -16,7 +16,7 @@ pub fn print(text: impl Display) -> io::Result<()> {
     }
 }
 
-/// Prints a line on the standard error. The command goes on without it.
+/// Prints a line on the standard error. A failure to write is ignored, so the command goes on.
 pub fn progress(line: impl Display) {
     let _ = writeln!(io::stderr(), "{line}");
 }

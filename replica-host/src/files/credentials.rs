@@ -9,7 +9,7 @@ use x509_parser::asn1_rs::{Any, FromDer as _};
 /// Why bytes do not hold what is expected. No variant holds any part of a key.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CredentialError {
-    /// Nothing of the expected kind is there.
+    /// The file holds no certificate, revocation list or key of the kind that is expected.
     #[error("no {expected} in PEM or DER{}", found.as_ref().map(|it| format!(": the file holds {it}")).unwrap_or_default())]
     Missing {
         expected: &'static str,
@@ -22,7 +22,7 @@ pub enum CredentialError {
     EncryptedKey,
 }
 
-/// The certificates in the order of the file, at least one. That of a key need not be the first.
+/// The certificates in a file's bytes, in their order there; at least one. The leaf certificate need not be the first.
 ///
 /// # Errors
 /// There is none, or one is damaged.
@@ -45,7 +45,7 @@ pub fn private_key(bytes: &[u8]) -> Result<PrivateKeyDer<'static>, CredentialErr
 pub fn private_keys(bytes: &[u8]) -> Result<Vec<PrivateKeyDer<'static>>, CredentialError> {
     let keys = find(bytes, &PRIVATE_KEY)
         .map_err(|error| if text_of(bytes).contains("ENCRYPTED") { CredentialError::EncryptedKey } else { error })?;
-    // The format follows from the content, because tools disagree about the labels.
+    // Detect each key's format from its content, because tools disagree about the PEM labels.
     keys.into_iter().map(|der| der.try_into().map_err(|_| CredentialError::Damaged)).collect()
 }
 
@@ -71,7 +71,8 @@ pub fn revocation_lists_for_fabric(bytes: &[u8]) -> Result<Vec<u8>, CredentialEr
 
 fn for_fabric(bytes: &[u8], wanted: &Wanted) -> Result<Vec<u8>, CredentialError> {
     let found = find(bytes, wanted)?;
-    // Fabric takes the first block. It passes over one that follows a byte-order mark, and would take the next.
+    // Fabric reads the first PEM block. It skips a block that follows a byte-order mark and would take the next, so the
+    // file stays unchanged only if its first BEGIN line is exact.
     let text = String::from_utf8_lossy(bytes);
     let first = text.split('\n').find(|line| line.contains(BEGIN));
     if !may_hide_key(bytes) && first.is_some_and(|line| line.trim_end() == format!("{BEGIN}{}-----", wanted.label)) {
@@ -87,12 +88,14 @@ pub(super) fn holds_private_key(bytes: &[u8]) -> bool {
     if is_binary_credential(bytes) {
         return private_keys(bytes).is_ok() || certificates(bytes).is_err();
     }
-    // No text has these bytes. A configuration into which a key has slipped is not where that key is kept.
+    // Text files have no bytes from 1 to 8, but protobuf has. A binary channel configuration into which a key has
+    // slipped is not the file where that key is kept.
     let text = text_of(bytes);
     text.contains("PRIVATE KEY-----") && !text.contains(|it| ('\x01'..='\x08').contains(&it))
 }
 
-/// A key need not be a block that can be found: it may be damaged, printed as text, or appended in DER or UTF-16.
+/// Whether the bytes may contain a private key in any form. A key need not be a valid PEM block: it may be damaged,
+/// printed as text, or appended in DER or UTF-16.
 fn may_hide_key(bytes: &[u8]) -> bool {
     let text = String::from_utf8_lossy(bytes).to_ascii_uppercase();
     let is_binary = |it: char| it.is_ascii_control() && !it.is_ascii_whitespace();
@@ -101,20 +104,20 @@ fn may_hide_key(bytes: &[u8]) -> bool {
         || text.trim_end_matches(['\0', '\u{1a}']).contains(is_binary)
 }
 
-/// What a caller looks for.
+/// A kind of credential to look for in a file: certificates, revocation lists or private keys.
 struct Wanted {
     name: &'static str,
-    /// The label with which its PEM block is written.
+    /// The label in the BEGIN line with which this kind of credential is written as PEM.
     label: &'static str,
     sections: &'static [SectionKind],
     is_der_of: fn(&[u8]) -> bool,
 }
 
-/// The DER of all wanted values in the order of the file, at least one.
+/// The DER bytes of each credential of the wanted kind, in the order of the file; at least one.
 fn find(bytes: &[u8], wanted: &Wanted) -> Result<Vec<Vec<u8>>, CredentialError> {
     let text = text_of(bytes);
     let found: Vec<Vec<u8>> = if text.contains(BEGIN) {
-        // The parser would silently pass over a block that does not begin its line.
+        // Refuse a BEGIN marker in the middle of a line, because the PEM parser would silently skip that block.
         if text.matches(BEGIN).count() != text.split(['\n', '\r']).filter(|line| line.starts_with(BEGIN)).count() {
             return Err(CredentialError::Damaged);
         }
@@ -131,12 +134,13 @@ fn find(bytes: &[u8], wanted: &Wanted) -> Result<Vec<Vec<u8>>, CredentialError> 
     }
 }
 
-/// The text around PEM blocks may be in any encoding, so nothing is refused here.
+/// Decodes a file's bytes as text, replacing invalid sequences. It refuses nothing, because the text around PEM blocks
+/// may be in any encoding.
 fn text_of(bytes: &[u8]) -> std::borrow::Cow<'_, str> {
     encoding_rs::UTF_8.decode(bytes).0
 }
 
-/// Splits DER values that follow each other.
+/// Splits a concatenation of DER values into the single values.
 fn der_values(mut bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
     std::iter::from_fn(move || {
         let (rest, _) = Any::from_der(bytes).ok()?;
@@ -160,7 +164,7 @@ fn describe(bytes: &[u8], text: &str) -> Option<String> {
 }
 
 const BEGIN: &str = "-----BEGIN ";
-/// How a PEM file begins in a Kubernetes secret.
+/// The start of a PEM file that is encoded in Base64 once more, as in a Kubernetes secret.
 pub(super) const BEGIN_IN_BASE64: &str = "LS0tLS1CRUdJT";
 
 const CERTIFICATE: Wanted = Wanted {

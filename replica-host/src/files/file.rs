@@ -17,9 +17,9 @@ pub const BYTES_MAX: u64 = 16 << 20;
 #[derive(Debug, thiserror::Error)]
 #[error("{}: {cause}", path.display())]
 pub struct FileError {
-    /// The file.
+    /// The path of the file that cannot be used.
     pub path: PathBuf,
-    /// What is wrong with it.
+    /// What is wrong with the file.
     pub cause: Cause,
 }
 
@@ -32,10 +32,11 @@ pub enum Cause {
     /// The path names a folder.
     #[error("a folder where a file is expected")]
     Folder,
-    /// A setting holds a key or certificate itself, which [`FileError::path`] then leaves out.
+    /// A setting holds a key or certificate itself instead of a path. [`FileError::path`] then omits the value, so that
+    /// no key is printed.
     #[error("the content of a file where its path is expected; save it to a file and name that")]
     Content,
-    /// The file has more bytes than this.
+    /// The file is larger than this limit, in bytes.
     #[error("larger than {0} bytes")]
     TooLarge(u64),
     /// The file is not text.
@@ -47,7 +48,8 @@ pub enum Cause {
 }
 
 impl FileError {
-    /// The error of the file at `path`.
+    /// The error for the file at `path`. If `path` is itself the text of a PEM file, the error says so and omits that
+    /// text.
     pub fn new(path: &Path, cause: impl Into<Cause>) -> Self {
         if ["-----BEGIN", credentials::BEGIN_IN_BASE64].iter().any(|start| path.to_string_lossy().contains(start)) {
             return Self { path: "-----BEGIN ...".into(), cause: Cause::Content };
@@ -56,7 +58,7 @@ impl FileError {
     }
 }
 
-/// For error types that hold the path and an [`io::Error`].
+/// Converts the cause for callers whose own error type holds a path and an [`io::Error`].
 impl From<Cause> for io::Error {
     fn from(cause: Cause) -> Self {
         match cause {
@@ -98,7 +100,8 @@ pub fn read_at_most(path: &Path, bytes_max: u64) -> Result<Vec<u8>, FileError> {
 /// It does not exist, or this process may not open it.
 pub fn check_readable(path: &Path) -> Result<(), FileError> {
     let check = || {
-        // Opening a pipe would wait for its writer, and a folder may be usable without being listed.
+        // Open only regular files. Opening a pipe would wait for its writer, and a folder may be usable without the
+        // right to list it.
         if std::fs::metadata(path)?.is_file() { File::open(path).map(drop) } else { Ok(()) }
     };
     check().map_err(|error| FileError::new(path, error))

@@ -9,12 +9,12 @@ use std::path::{Path, PathBuf};
 
 use crate::files::credentials::holds_private_key;
 
-/// Refuses a file with a private key, which nobody can make again.
+/// Refuses to use a file as a command's output if it holds a private key, which nobody could make again.
 ///
 /// # Errors
-/// The file holds one.
+/// The file holds a private key.
 pub fn check(path: &Path) -> io::Result<()> {
-    // Reading a pipe would wait for its writer.
+    // Read only regular files, because reading a pipe would wait for its writer.
     if path.is_file() && crate::files::read_at_most(path, KEY_BYTES_MAX).is_ok_and(|bytes| holds_private_key(&bytes)) {
         return Err(io::Error::other("it holds a private key; name another file"));
     }
@@ -30,7 +30,8 @@ pub fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
     check(path)?;
     let Some(file) = file_behind(path)? else { return File::options().append(true).open(path)?.write_all(bytes) };
     match replace(&file, |draft| draft.write_all(bytes)) {
-        // The file may be writable though its folder is not, or be mounted into a container by itself.
+        // If the file cannot be replaced by a rename, overwrite it in place. It may be writable though its folder is
+        // not, or be mounted into a container by itself.
         Err(error) if matches!(error.kind(), PermissionDenied | ReadOnlyFilesystem | ResourceBusy) => {
             fs::write(&file, bytes)
         }
@@ -38,7 +39,7 @@ pub fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
     }
 }
 
-/// Writes a file that need not fit into memory. `fill` may seek.
+/// Writes an output file through `fill`, so that the content need not fit into memory. `fill` may seek.
 ///
 /// # Errors
 /// As [`write()`]; or the path names no regular file.
@@ -47,7 +48,8 @@ pub fn write_with(path: &Path, fill: impl FnOnce(&mut File) -> io::Result<()>) -
     replace(&file_behind(path)?.ok_or_else(|| io::Error::other("it is no regular file; name one"))?, fill)
 }
 
-/// The regular file that the path leads to, which need not exist. An open descriptor, as `/dev/stdout`, counts as none.
+/// The regular file that `path` leads to through symbolic links, which need not exist yet. `None` for a pipe, a device,
+/// or an open descriptor such as `/dev/stdout`.
 fn file_behind(path: &Path) -> io::Result<Option<PathBuf>> {
     match fs::metadata(path) {
         Ok(found) if !found.is_file() => return Ok(None),
@@ -55,7 +57,7 @@ fn file_behind(path: &Path) -> io::Result<Option<PathBuf>> {
         _ => {}
     }
     let mut path = path.to_owned();
-    // A circle of links has been refused above.
+    // This loop ends, because `fs::metadata` above has already failed on a circle of symbolic links.
     while let Ok(target) = fs::read_link(&path) {
         if path.starts_with("/dev/fd") || path.starts_with("/proc") {
             return Ok(None);
@@ -65,13 +67,15 @@ fn file_behind(path: &Path) -> io::Result<Option<PathBuf>> {
     Ok(Some(path))
 }
 
-/// The draft has a fixed name, so that the next attempt removes what an interrupted one has left.
+/// Replaces `file` atomically by a temporary file that `fill` writes. The temporary file has a fixed name, so that the
+/// next attempt removes what an interrupted one has left.
 fn replace(file: &Path, fill: impl FnOnce(&mut File) -> io::Result<()>) -> io::Result<()> {
     let mut name = file.as_os_str().to_owned();
     name.push(".unfinished");
     drop(fs::remove_file(&name));
     let mut draft = File::create_new(&name)?;
-    // Not every user and file system can keep the owner and the mode.
+    // Give the new file the old one's owner and mode. Failures are ignored, because not every user and file system can
+    // do that.
     if let Ok(old) = fs::metadata(file) {
         #[cfg(unix)]
         {
@@ -84,7 +88,8 @@ fn replace(file: &Path, fill: impl FnOnce(&mut File) -> io::Result<()>) -> io::R
     written.inspect_err(|_| drop(fs::remove_file(&name)))
 }
 
-/// A key with its chain of certificates is far smaller.
+/// The largest file that is searched for a private key before it is overwritten. A key with its chain of certificates
+/// is far smaller.
 const KEY_BYTES_MAX: u64 = 1 << 20;
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use toml_parser::lexer::TokenKind;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("line {line}: {why}")]
 pub struct TomlError {
-    /// From 1.
+    /// The number of the line with the mistake, counted from 1.
     pub line: usize,
     pub why: String,
 }
@@ -21,8 +21,8 @@ pub fn read<T: DeserializeOwned>(text: &str) -> Result<T, TomlError> {
     })
 }
 
-/// Refuses a text that would take far more memory than its size. The parser lists all tokens before it reads one, and
-/// gives each table space for eleven keys.
+/// Refuses a TOML text whose parsing would take far more memory than the text's size. The parser collects all tokens
+/// before it reads one, and allocates space for eleven keys in each table.
 fn check_cost(text: &str) -> Result<(), TomlError> {
     let mut left = MEMORY_BYTES_BASE + MEMORY_FACTOR * text.len();
     for token in Source::new(text).lex() {

@@ -1,6 +1,7 @@
 //! Single values as people and their tools write them: numbers, sizes, durations, booleans, lists.
 //!
-//! An error goes on a sentence that begins with the value, and says what would have been right.
+//! An error text completes a sentence whose subject is the value, as in "is not a duration", and says what would have
+//! been right.
 
 use std::time::Duration;
 
@@ -28,7 +29,7 @@ pub fn duration(text: &str) -> Result<Duration, &'static str> {
         nanos = nanos.saturating_add(nanos_of(number, unit.trim()).ok_or(EXPECTED)?);
         rest = tail;
     }
-    // Go's durations end at 292 years.
+    // Refuse what Go would refuse: its durations are 64-bit nanoseconds, and so end at 292 years.
     let nanos = i64::try_from(nanos).map_err(|_| EXPECTED)?;
     Ok(Duration::from_nanos(nanos.unsigned_abs()))
 }
@@ -72,14 +73,15 @@ pub fn number<N: TryFrom<u64>>(text: &str) -> Result<N, &'static str> {
     number.and_then(|number| N::try_from(number).ok()).ok_or(NOT_A_NUMBER)
 }
 
-/// Digits without their leading zeros, for numbers that Fabric does not read, and that are therefore never octal.
+/// Strips the leading zeros of a decimal number, so that [`number`] does not refuse it as octal. For numbers that
+/// Fabric does not read, which are therefore never octal.
 #[must_use]
 pub fn unpadded(text: &str) -> &str {
     let rest = text.trim_start_matches('0');
     if !rest.is_empty() && rest.bytes().all(|byte| byte.is_ascii_digit()) { rest } else { text }
 }
 
-/// Does it look like `1,000` or `1.000`, which are a thousand in some countries and one in others?
+/// Whether the text looks like `1,000` or `1.000`, which mean a thousand in some countries and one in others.
 fn is_grouped(text: &str) -> bool {
     let mut groups = text.split(['.', ',', ' ', '\'']);
     let is_digits = |group: &str| group.bytes().all(|byte| byte.is_ascii_digit());
@@ -139,7 +141,8 @@ pub fn list(text: &str) -> Vec<String> {
     }
 }
 
-/// The text without white space and one pair of quotes around it. Compose files and `--env-file` pass both on.
+/// Strips white space and one pair of quotes around a value. Docker's Compose files and `--env-file` leave both in the
+/// values of environment variables.
 #[must_use]
 pub fn unquoted(text: &str) -> &str {
     let text = text.trim();
@@ -151,11 +154,12 @@ pub fn unquoted(text: &str) -> &str {
 pub const NOT_A_NUMBER: &str = "is not a number in range";
 const LEADING_ZERO: &str = "has a leading zero, which Fabric takes for octal; write it without";
 const GROUPED: &str = "seems to have a separator of thousands; write it without";
-/// Beyond it not every whole number is a float.
+/// The bound up to which an `f64` represents every whole number exactly: 2^53.
 const EXACT_FLOAT_MAX: f64 = (1_u64 << 53) as f64;
-/// A smaller bare number was surely meant in another unit.
+/// The smallest duration without a unit, other than 0, that is accepted as nanoseconds. A smaller number was surely
+/// meant in another unit.
 const BARE_NANOS_MIN: u64 = 1_000_000;
-/// More digits than any duration of Go has.
+/// The most characters of one number in a duration. No duration that Go prints has so many.
 const DIGITS_MAX: usize = 24;
 
 #[cfg(test)]

@@ -1,27 +1,27 @@
 //! YAML text as a tree whose values are text, as they were written, with the lines they are on.
 //!
-//! What a value means depends on its key, so nothing is guessed here: `true`, `7050` and `1 MB` are text. Only
-//! "nothing" is recognised. Size, depth and the number of values are bounded; aliases count as what they stand for.
+//! What a value means depends on its key, so nothing is guessed here: `true`, `7050` and `1 MB` are text. Only null is
+//! recognised. Size, depth and the number of values are bounded; an alias counts as a copy of its anchor's value.
 
 use std::collections::BTreeMap;
 
 use saphyr_parser::{Event, Parser, ScalarStyle, ScanError};
 
-/// A value and its line, from 1.
+/// A YAML value with the number of its line.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Node {
-    /// The line on which it begins.
+    /// The line on which the value begins, counted from 1.
     pub line: usize,
-    /// The value.
+    /// The scalar, sequence or mapping itself.
     pub content: Content,
 }
 
-/// What a value is.
+/// A YAML value: null, a scalar, a sequence or a mapping.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Content {
     /// No value, `~` or `null`.
     Nothing,
-    /// Any other scalar.
+    /// A scalar other than null, as text.
     Text(String),
     /// A sequence.
     List(Vec<Node>),
@@ -36,17 +36,17 @@ pub struct Entry {
     pub key: String,
     /// The line of the key, from 1.
     pub line: usize,
-    /// Its value.
+    /// The value under the key.
     pub value: Node,
 }
 
-/// Text that is not such a tree.
+/// The error for a text that is not valid YAML, or that exceeds a bound.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("line {line}: {why}")]
 pub struct NotYaml {
-    /// The line, from 1.
+    /// The line of the mistake, counted from 1.
     pub line: usize,
-    /// What is wrong there.
+    /// What is wrong in that line.
     pub why: String,
 }
 
@@ -63,7 +63,8 @@ pub fn read(text: &str) -> Result<Node, NotYaml> {
     parse(&text).or_else(|error| with_brackets_indented(&text).and_then(|text| parse(&text).ok()).ok_or(error))
 }
 
-/// The parser holds all that stands between brackets before it yields any of it, in some hundred bytes for each mark.
+/// Refuses a text with too many punctuation marks after its first `[` or `{`. The YAML parser buffers everything
+/// between brackets before it yields any of it, and needs some hundred bytes for each mark.
 fn check_marks(text: &str) -> Result<(), NotYaml> {
     let bracket = text.find(['[', '{']).unwrap_or(text.len());
     match text[bracket..].match_indices(|it| MARKS.contains(it)).nth(MARKS_MAX) {
@@ -87,14 +88,16 @@ fn parse(text: &str) -> Result<Node, NotYaml> {
     Ok(Node { line: 1, content: Content::Nothing })
 }
 
-/// YAML and Fabric allow a tab after a key, but the parser does not. What may be quoted is left alone.
+/// Replaces a tab after a key's colon by a space: YAML and Fabric allow the tab, but our parser does not. Text from the
+/// first quote on is left alone.
 fn with_spaces_after_colons(line: &str) -> String {
     let (plain, rest) = line.split_at(line.find(['"', '\'']).unwrap_or(line.len()));
     plain.replace(":\t", ": ") + rest
 }
 
-/// Fabric ignores indentation between brackets, so people put the closing one below its key. YAML wants it deeper.
-/// `None` if that cannot be the mistake, or the text would grow too much.
+/// Indents the lines between brackets, for a second attempt at parsing. Fabric ignores their indentation, so people put
+/// a closing bracket right below its key, while YAML wants it deeper. `None` if that cannot be the mistake, or the text
+/// would grow too much.
 fn with_brackets_indented(text: &str) -> Option<String> {
     let (mut indented, mut depth, mut margin) = (String::new(), 0_usize, 0);
     for line in text.split_inclusive('\n') {
@@ -116,7 +119,8 @@ fn with_brackets_indented(text: &str) -> Option<String> {
     (depth == 0 && indented.len() > text.len()).then_some(indented)
 }
 
-/// Names a cause that is hard to see in an editor. The parser often stops a line after it.
+/// Turns the parser's error into ours. If a nearby line has a mistake that is hard to see in an editor, such as a tab,
+/// names that instead, because the parser often stops a line after it.
 fn explain(error: &ScanError, text: &str) -> NotYaml {
     let line = error.marker().line();
     let mut near = (1..).zip(text.lines()).skip(line.saturating_sub(2)).take(3);
@@ -140,7 +144,7 @@ fn hidden_mistake(line: &str) -> Option<&'static str> {
     }
 }
 
-/// A list or section of which not everything has been read.
+/// A sequence or mapping whose end the parser has not reached yet.
 #[derive(Debug)]
 enum Open {
     List { line: usize, anchor: usize, items: Vec<Node> },
@@ -155,7 +159,7 @@ struct Builder {
 }
 
 impl Builder {
-    /// The whole tree, once its end has been seen.
+    /// Adds the parser's next event to the tree. Returns the whole tree once its last event has come.
     fn take(&mut self, event: Event<'_>, line: usize) -> Result<Option<Node>, NotYaml> {
         match event {
             Event::Scalar(text, style, anchor, _) => {
@@ -196,7 +200,7 @@ impl Builder {
         Ok(None)
     }
 
-    /// Adds a finished value to what it belongs to.
+    /// Adds a finished value to the enclosing sequence or mapping. Returns the value if it is the root.
     fn put(&mut self, node: Node, anchor: usize) -> Result<Option<Node>, NotYaml> {
         self.values += size(&node) + if anchor == 0 { 0 } else { text_bytes(&node) / COPIED_BYTES_PER_VALUE };
         if self.values > VALUES_MAX {
@@ -219,7 +223,8 @@ impl Builder {
 
 fn key_of(node: Node) -> Result<(String, usize), NotYaml> {
     match node.content {
-        // Such a key would be an unknown one of the wrong section, and its setting would be lost.
+        // Refuse a key with a no-break space. If that space was meant as indentation, the key would be an unknown one
+        // in the wrong mapping, and its setting would be lost.
         Content::Text(text) if text.contains(|it: char| it.is_whitespace() && !it.is_ascii()) => {
             Err(NotYaml { line: node.line, why: ODD_SPACE.to_owned() })
         }
@@ -228,7 +233,7 @@ fn key_of(node: Node) -> Result<(String, usize), NotYaml> {
     }
 }
 
-/// Adds an entry, unless its key is there already in whatever case.
+/// Adds an entry to a mapping. Fails if the mapping has the key already, ignoring case.
 fn add(entries: &mut Vec<Entry>, entry: Entry) -> Result<(), NotYaml> {
     match entries.iter().find(|other| other.key.eq_ignore_ascii_case(&entry.key)) {
         Some(other) => {
@@ -242,7 +247,7 @@ fn add(entries: &mut Vec<Entry>, entry: Entry) -> Result<(), NotYaml> {
     }
 }
 
-/// The entries, with those that a merge key brings in and that are not there.
+/// Resolves YAML's merge key `<<`: adds the entries of the merged mappings whose keys this mapping lacks.
 fn merged(entries: Vec<Entry>) -> Vec<Entry> {
     let (merges, mut entries): (Vec<Entry>, Vec<Entry>) = entries.into_iter().partition(|entry| entry.key == MERGE);
     for merge in merges {
@@ -253,7 +258,8 @@ fn merged(entries: Vec<Entry>) -> Vec<Entry> {
         for source in sources {
             if let Content::Section(more) = source.content {
                 for entry in more {
-                    // One that is there already wins.
+                    // Ignore the error for a duplicate key: an entry that the mapping has already wins over a merged
+                    // one.
                     let _ = add(&mut entries, entry);
                 }
             }
@@ -262,8 +268,8 @@ fn merged(entries: Vec<Entry>) -> Vec<Entry> {
     entries
 }
 
-/// Values in a tree. What is inside a list or section counts again when that ends, so the bound is reached a little
-/// early.
+/// The number of values in a tree. The caller counts nested values again for each enclosing sequence or mapping, so it
+/// reaches `VALUES_MAX` a little early.
 fn size(node: &Node) -> usize {
     match &node.content {
         Content::Nothing | Content::Text(_) => 1,
@@ -287,7 +293,8 @@ const MERGE: &str = "<<";
 const TEXT_BYTES_MAX: usize = 1 << 20;
 const DEPTH_MAX: usize = 32;
 const VALUES_MAX: usize = 100_000;
-/// Anchors and aliases are copies. Their texts count as values too, so that they cannot fill the memory.
+/// Each this many bytes of text in an anchor or alias count as one more value towards `VALUES_MAX`. Anchors and aliases
+/// are copied, and could otherwise fill the memory.
 const COPIED_BYTES_PER_VALUE: usize = 64;
 const MARKS: &str = ",[]{}?:!&*\"'|>-#";
 const MARKS_MAX: usize = 16_384;

@@ -1,4 +1,5 @@
-//! The journal positions of request bodies, from their append until shortly after their decision.
+//! Remembers where in the journal each request (its "body") is, from its append until shortly after its decision. A
+//! decision's record stores these positions.
 
 use std::collections::HashMap;
 
@@ -6,19 +7,20 @@ use mod_smart::Digest;
 
 use crate::journal::frame::Position;
 
-/// Positions of bodies that a decision may name. Bounded once [`Bodies::bound`] is called.
+/// The journal positions of the request bodies that a decision may name, by digest. Their number is bounded only by
+/// calls of [`Bodies::bound`].
 #[derive(Debug, Default)]
 pub(crate) struct Bodies {
-    /// Bodies that are journalled and not yet decided.
+    /// The positions of request bodies that are in the journal and not yet decided.
     waiting: HashMap<Digest, Position>,
-    /// Recently decided bodies, in two generations. Kept because a batch that was bound in an earlier regency may name
-    /// a request again.
+    /// The positions of recently decided request bodies, in a newer and an older generation. They are kept because a
+    /// batch that a leader change carries over from an earlier regency may name a request again.
     recent: [HashMap<Digest, Position>; 2],
 }
 
 impl Bodies {
-    /// Records a body's position. The last copy wins: it precedes whatever will refer to it, and survives truncation
-    /// longest.
+    /// Records where a request body was written. If it is written several times the last copy counts: that one precedes
+    /// any record that will refer to it, and survives truncation longest.
     pub(crate) fn on_body(&mut self, digest: Digest, position: Position) {
         match self.recent.iter_mut().find_map(|decided| decided.get_mut(&digest)) {
             Some(decided) => *decided = position,
@@ -33,7 +35,8 @@ impl Bodies {
         Some(position)
     }
 
-    /// Forgets the oldest of more than `waiting_max` undecided bodies, and what was decided long ago.
+    /// Forgets the oldest positions of undecided bodies if there are more than `waiting_max`. Forgets the older
+    /// generation of decided bodies once the newer one has `recent_max`.
     pub(crate) fn bound(&mut self, waiting_max: usize, recent_max: usize) {
         if self.recent[0].len() >= recent_max {
             self.recent.swap(0, 1);
@@ -42,7 +45,7 @@ impl Bodies {
         if self.waiting.len() <= waiting_max {
             return;
         }
-        // Evicts more than necessary, so that this happens rarely.
+        // Evict an eighth more than necessary, so that this pass over all positions happens rarely.
         let surplus = (self.waiting.len() - waiting_max + waiting_max / 8).min(self.waiting.len() - 1);
         let mut positions: Vec<Position> = self.waiting.values().copied().collect();
         let (_, oldest_kept, _) = positions.select_nth_unstable(surplus);

@@ -36,8 +36,8 @@ pub(crate) fn correct_flipped_bits(disk: &dyn Disk) -> Result<Vec<String>, DiskE
     Ok(places)
 }
 
-/// Corrects a segment up to its first wider damage. Returns the offsets of the bytes, and how much of the segment its
-/// frames prove to have been durable.
+/// Corrects flipped bits in a segment's bytes, up to the first damage of more than one bit. Returns the offsets of the
+/// corrected bytes, and the offset up to which the segment's frames prove that it was synced.
 fn correct(bytes: &mut [u8]) -> (Vec<usize>, usize) {
     let Some(head) = bytes.first_chunk_mut::<SEGMENT_HEAD_BYTES>() else { return (Vec::new(), 0) };
     let mut corrected = Vec::from_iter(correct_head(head));
@@ -71,7 +71,8 @@ fn intact(stamp: Stamp, offset: usize, frame: &[u8]) -> Option<Head> {
     stamp.is_intact(offset as u32, head, &frame[HEAD_BYTES..len]).then_some(head)
 }
 
-/// Corrects a flipped bit in a segment head or the start file, both of which end with their checksum.
+/// Corrects a flipped bit in a segment's head or in `journal.start`, both of which end with their checksum. Returns the
+/// offset of the corrected byte.
 fn correct_head(bytes: &mut [u8]) -> Option<usize> {
     let is_sound = |bytes: &[u8]| {
         bytes.split_last_chunk().is_some_and(|(content, last)| crc32c::crc32c(content) == u32::from_be_bytes(*last))
@@ -80,6 +81,6 @@ fn correct_head(bytes: &mut [u8]) -> Option<usize> {
     if is_sound(bytes) { None } else { flipped_bit::set_back(bytes, suspects, is_sound) }
 }
 
-/// The largest payload that is corrected. Wider damage to a payload of this size passes for one bit in one case out of
-/// 8,192.
+/// The largest record in whose payload a flipped bit is corrected. At this size, wider damage is mistaken for one
+/// flipped bit in one case out of 8,192.
 const PAYLOAD_BYTES_MAX: usize = 64 << 10;

@@ -4,10 +4,11 @@
 //! count u32 | count x (segment u32, offset u32, length u32) | mod_smart::Record
 //! ```
 //!
-//! A decision has one position for each of its digests, in their order; every other record has none. A position of all
-//! ones says that the writer had forgotten it.
+//! A decision has one position for each of its requests, in their order; every other record has none. A position with
+//! all bits set says that the writer no longer had that body's position in memory.
 //!
-//! In a segment of the packed format, a body with certificates is stored as
+//! In a segment of the packed format, which replaces repeated X.509 certificates by numbers, a request body with
+//! certificates is stored as
 //!
 //! ```text
 //! all ones u32 | the record's tag u8 | the rest of the record, packed
@@ -27,7 +28,7 @@ pub(crate) struct Entry {
     pub(crate) record: Record,
     /// For a decision: the position of each request's body, if it was known.
     pub(crate) bodies: Vec<Option<Position>>,
-    /// The length of the entry's payload in the unpacked format.
+    /// The length that the entry's payload has without the packing of certificates.
     pub(crate) plain_bytes: usize,
 }
 
@@ -59,7 +60,8 @@ pub(crate) fn push(buffer: &mut Vec<u8>, bodies: &[Option<Position>], record: &[
     record.iter().for_each(|part| buffer.extend_from_slice(part));
 }
 
-/// Appends the payload of an encoded body in packed form, if it has one. `offset` is where the payload will be.
+/// Appends the payload of a request body's record with repeated certificates replaced by numbers. `offset` is where the
+/// payload will be in the segment. Returns false and appends nothing if the body cannot be packed.
 pub(crate) fn push_packed(buffer: &mut Vec<u8>, packer: &mut Packer, offset: usize, [tag, rest]: &[Bytes; 2]) -> bool {
     let start = buffer.len();
     buffer.extend_from_slice(PACKED);
@@ -71,8 +73,8 @@ pub(crate) fn push_packed(buffer: &mut Vec<u8>, packer: &mut Packer, offset: usi
     is_packed
 }
 
-/// Splits a packed payload into the beginning of its plain form and the packed rest. `None` if the payload is not
-/// packed.
+/// Splits the payload of a packed record into the first bytes of its unpacked form and the rest, which is still packed.
+/// `None` if the payload is not packed.
 pub(crate) fn split_packed(payload: &[u8]) -> Option<(Vec<u8>, &[u8])> {
     let (tag, packed) = payload.strip_prefix(PACKED)?.split_first()?;
     Some((vec![0, 0, 0, 0, *tag], packed))

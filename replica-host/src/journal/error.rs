@@ -9,7 +9,7 @@ use crate::journal::segment_name::name;
 /// silently.
 #[derive(Debug, thiserror::Error)]
 pub enum JournalError {
-    /// The disk failed. If it failed while writing, the journal takes nothing more.
+    /// The disk failed. If it failed during a write, the journal accepts no further records.
     #[error(transparent)]
     Disk(#[from] DiskError),
     /// Bytes that were durable are not what was written. Nothing was deleted.
@@ -20,20 +20,21 @@ pub enum JournalError {
         offset: u64,
         reason: String,
     },
-    /// A segment is not there, although it belongs to the journal and a later one is.
+    /// A segment file of the journal is missing, although a later one exists.
     #[error("{} is missing, although a later segment exists", name(*.segment))]
     SegmentMissing { segment: u32 },
-    /// The file that says where the journal begins is not what was written.
+    /// `journal.start`, the file that names the journal's first segment, is damaged.
     #[error("journal.start is damaged: {reason}; nothing was deleted")]
     StartDamaged { reason: String },
-    /// The file that says where the journal begins was written by another version of this program.
+    /// `journal.start`, the file that names the journal's first segment, was written by another version of this
+    /// program.
     #[error("journal.start has format version {found}; this program reads version {expected}")]
     StartVersion {
         found: u32,
         /// The version that this program reads.
         expected: u32,
     },
-    /// The file that says where the journal begins is another ordering group's.
+    /// `journal.start`, the file that names the journal's first segment, belongs to another ordering group.
     #[error("journal.start does not belong to ordering group {expected}")]
     StartOfOtherGroup {
         /// The group that the journal was opened for.
@@ -62,13 +63,13 @@ pub enum JournalError {
         /// The group that the journal was opened for.
         expected: GroupId,
     },
-    /// A record is larger than a reader would accept, or would make its segment longer than a position can address.
+    /// A record is larger than a reader would accept, or would make its segment too long for 32-bit offsets.
     #[error("a record of {bytes} bytes is too large for the journal")]
     TooLarge { bytes: usize },
     /// A decision names a request whose body was never journalled.
     #[error("instance {instance} names request {digest}, whose body is not in the journal")]
     BodyMissing { instance: InstanceId, digest: Digest },
-    /// Every number that a segment can have is used.
+    /// The journal has used up all 32-bit segment numbers.
     #[error("{} is the last segment there can be", name(u32::MAX))]
     Full,
     /// An earlier write failed: what is on the disk is unknown until the journal is opened again.
@@ -77,8 +78,8 @@ pub enum JournalError {
 }
 
 impl JournalError {
-    /// Is durable data lost or altered? Then this replica may have forgotten its own votes. Any other error is a disk
-    /// that fails at the moment, or a folder that is not this replica's.
+    /// Whether durable data is lost or altered, so that this replica may have forgotten its own votes. Any other error
+    /// means, for example, a disk that fails at the moment, or a folder that is not this replica's.
     #[must_use]
     pub const fn is_damage(&self) -> bool {
         matches!(

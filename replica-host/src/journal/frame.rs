@@ -12,7 +12,7 @@
 
 use crate::journal::limits::RECORD_BYTES_MAX;
 
-/// The position of a record. Ordered as in the journal.
+/// Where a record is in the journal. Positions compare in the order in which their records were written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Position {
     pub(crate) segment: u32,
@@ -22,7 +22,7 @@ pub(crate) struct Position {
     pub(crate) length: u32,
 }
 
-/// The head of a frame.
+/// The fields that precede each record in a segment. The comment of this module explains them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Head {
     pub(crate) length: u32,
@@ -34,14 +34,15 @@ pub(crate) struct Head {
 /// The values that distinguish the frames of one segment from those of any other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Stamp {
-    /// First bytes of every frame.
+    /// The random bytes with which every frame of the segment begins.
     pub(crate) mark: [u8; 4],
-    /// Checksum of the head of the segment.
+    /// The checksum of the segment's head, from which each frame's checksum starts.
     pub(crate) seed: u32,
 }
 
 impl Stamp {
-    /// Appends a frame whose payload `write` appends. `offset` is where the frame will be. Returns its head.
+    /// Appends a frame to `buffer`, and returns the frame's head. `write` appends the payload. `offset` is where the
+    /// frame will be in the segment.
     pub(crate) fn push(
         self,
         buffer: &mut Vec<u8>,
@@ -62,7 +63,8 @@ impl Stamp {
         head
     }
 
-    /// Reads a head, whose payload must fit into `space` bytes after it.
+    /// Parses the frame head at the start of `bytes`. Fails unless the announced payload fits into the `space` bytes
+    /// after the head.
     pub(crate) fn head(self, bytes: &[u8], space: u64) -> Result<Head, &'static str> {
         let Some((fields, _)) = bytes.split_first_chunk::<HEAD_BYTES>() else { return Err("a record is cut short") };
         let field = |at: usize| u32::from_be_bytes([fields[at], fields[at + 1], fields[at + 2], fields[at + 3]]);
@@ -79,7 +81,7 @@ impl Stamp {
         Ok(head)
     }
 
-    /// Does this payload, at this offset, under this head, have the checksum the head names?
+    /// Whether the frame at `offset` with this head and payload has the length and the checksum that its head states.
     pub(crate) fn is_intact(self, offset: u32, head: Head, payload: &[u8]) -> bool {
         payload.len() == head.length as usize && self.checksum(offset, head, payload) == head.checksum
     }

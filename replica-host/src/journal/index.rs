@@ -11,24 +11,25 @@ use mod_smart::InstanceId;
 use crate::journal::frame::Position;
 use crate::journal::limits::MARKS_MAX;
 
-/// Positions of decisions.
+/// Where in the journal the decisions and the checkpoints' `Record::Mark`s are.
 #[derive(Debug)]
 pub(crate) struct Index {
     decided: BTreeMap<InstanceId, Position>,
     decided_max: usize,
     /// First and last instance decided in each segment.
     ranges: BTreeMap<u32, (InstanceId, InstanceId)>,
-    /// All decisions of the segment that was read last.
+    /// The number of the segment that was last scanned for an old decision, and the positions of all decisions in it.
     loaded: Option<(u32, BTreeMap<InstanceId, Position>)>,
-    /// The segment that holds each checkpoint's mark.
+    /// For each checkpoint, the segment that holds its `Record::Mark`. The journal is truncated only before such
+    /// segments.
     marks: BTreeMap<InstanceId, u32>,
     /// The first segment of the journal.
     first: u32,
-    /// The last segment and the end of what is committed in it.
+    /// The number of the last segment, and the offset up to which it is committed.
     pub(crate) committed: (u32, u32),
 }
 
-/// Where a decision is to be found.
+/// The result of looking up a decision in the journal's index.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Found {
     At(Position),
@@ -49,7 +50,8 @@ impl Index {
         self.first
     }
 
-    /// Records the segment of a checkpoint's mark. An earlier segment with the same mark wins.
+    /// Records which segment holds the `Record::Mark` of the checkpoint after `instance`. If the record was written
+    /// twice, the earlier segment counts.
     pub(crate) fn on_mark(&mut self, instance: InstanceId, segment: u32) {
         self.marks.entry(instance).or_insert(segment);
         while self.marks.len() > MARKS_MAX {
@@ -57,12 +59,13 @@ impl Index {
         }
     }
 
-    /// Is the mark of this checkpoint known?
+    /// Whether the index knows a `Record::Mark` for the checkpoint after `instance`.
     pub(crate) fn has_mark(&self, instance: InstanceId) -> bool {
         self.marks.contains_key(&instance)
     }
 
-    /// The segment that holds this mark, or the newest known mark before it.
+    /// The segment that holds the `Record::Mark` of the checkpoint after `instance`, or else that of the newest known
+    /// checkpoint before it.
     pub(crate) fn segment_of_mark(&self, instance: InstanceId) -> Option<u32> {
         self.marks.range(..=instance).next_back().map(|(_, segment)| *segment)
     }
@@ -97,14 +100,15 @@ impl Index {
         self.ranges.values().map(|range| range.1).max()
     }
 
-    /// Finds the decision of this instance. Segments in `read` are known not to have it.
+    /// Looks up the decision of `instance`. `read` lists the segments that the caller has already scanned for it in
+    /// vain.
     pub(crate) fn find(&self, instance: InstanceId, read: &[u32]) -> Found {
         let loaded = self.loaded.as_ref().and_then(|(_, decided)| decided.get(&instance));
         if let Some(position) = self.decided.get(&instance).or(loaded) {
             return Found::At(*position);
         }
-        // Only the oldest positions are evicted, so an instance at or above the oldest indexed one would have been
-        // found.
+        // Only the oldest positions are evicted from memory. So if `instance` is not older than the oldest remaining
+        // one and was not found above, the journal has no decision for it.
         if self.decided.first_key_value().is_some_and(|(first, _)| *first <= instance) {
             return Found::Nowhere;
         }

@@ -2,9 +2,12 @@
 //!
 //! Records ([`mod_smart::Record`]) are appended to segments, `journal-000000.log` and so on. [`Journal::append`]
 //! collects, [`Journal::commit`] makes everything collected durable with one write and one sync (group commit). A
-//! journal has one writer; [`JournalReader`]s give decisions to replicas that lack them, and [`Truncator`]s delete the
-//! segments before a checkpoint's mark, both from any thread. [`set_aside`] moves a damaged journal out of the way,
-//! whole.
+//! journal has one writer; [`JournalReader`]s give decisions to replicas that lack them, and [`Truncator`]s delete old
+//! segments, both from any thread. [`set_aside`] moves a damaged journal out of the way, whole.
+//!
+//! A *body* is the record of a client's request. A checkpoint's *mark* is a record that is written when the checkpoint
+//! is requested or installed; the journal is truncated only before marks. A *packed* body has its repeated X.509
+//! certificates replaced by numbers.
 //!
 //! Invariants:
 //! - A commit lies in one segment, and a segment is durable in full before the next one is made.
@@ -79,11 +82,11 @@ pub struct Journal {
     shared: Arc<Shared>,
     bodies: Bodies,
     segment: Arc<Segment>,
-    /// Knows the X.509 certificates that were written to the current segment since it was opened.
+    /// Replaces the X.509 certificates that this process has already written to the current segment by numbers.
     packer: Packer,
-    /// By how many bytes packing has shortened the segment.
+    /// How many bytes the current segment has saved by replacing repeated certificates with numbers.
     saved: usize,
-    /// Checksum of the last frame.
+    /// The checksum of the last appended frame. The next frame stores it, so that a lost record is noticed.
     chain: u32,
     /// Offsets up to which the current segment is synced, committed and written: `synced <= committed <= written`. The
     /// first two differ only with [`Durability::None`].
@@ -92,25 +95,26 @@ pub struct Journal {
     written: u32,
     /// Appended frames that are not written yet. They belong at offset `written`.
     buffer: Vec<u8>,
-    /// Decisions of the pending commit. They and `marks` enter the readers' index when the commit is done.
+    /// The positions of the decisions in the pending commit. Readers learn them, and the checkpoint records in `marks`,
+    /// only when the commit is done.
     decided: Vec<(InstanceId, Position)>,
     marks: Vec<(InstanceId, u32)>,
     commit: Commit,
-    /// The size of the pending commit, with packed bodies at their full length.
+    /// The size of the records appended since the last commit, counted as if no certificates were replaced by numbers.
     uncommitted_bytes: u64,
     is_stopped: bool,
     watch: Watch,
 }
 
-/// How a journal is kept.
+/// The settings of a journal: durability, segment size, format and bounds on memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct JournalOptions {
     /// Whether commits are synced.
     pub durability: Durability,
-    /// Bytes after which a segment takes no further commit. Packed bodies count with their full length, so that
-    /// reading a segment takes no longer in one format than in the other.
+    /// The size from which the next commit begins a new segment. Records count as if no certificates were replaced by
+    /// numbers, so that reading a segment takes no longer in one format than in the other.
     pub segment_bytes: u32,
-    /// The format to write. An opened segment of an earlier format takes no further commit.
+    /// The format to write. If the last segment has an earlier format, the next commit begins a new segment.
     pub format: Format,
     /// The most undecided bodies whose positions are in memory. See [`limits::BODIES_WAITING_MAX`].
     pub bodies_waiting_max: usize,
@@ -133,17 +137,18 @@ impl Default for JournalOptions {
     }
 }
 
-/// What a commit promises.
+/// Whether a commit of the journal waits until its records are on the disk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Durability {
     /// Everything in a commit survives a loss of power.
     #[default]
     Full,
-    /// Nothing is synced: for comparison only. A loss of power can leave a journal that does not open.
+    /// Nothing is synced, which is meant only for comparing speeds. A loss of power can leave a journal that does not
+    /// open.
     None,
 }
 
-/// What one commit wrote.
+/// The figures of one commit of the journal, for metrics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Commit {
     /// Records written.
@@ -154,20 +159,21 @@ pub struct Commit {
     pub sync: Option<Duration>,
 }
 
-/// What was found when the journal was opened.
+/// The figures of the journal as it was found when it was opened.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Summary {
     /// Segments in the journal.
     pub segments: u64,
     /// Records in the journal.
     pub records: u64,
-    /// Bytes of records, without frames.
+    /// The total size of the records, without their frame heads.
     pub bytes: u64,
     /// The torn tail that was cut off, if any.
     pub torn: Option<Torn>,
 }
 
-/// A tail that was torn by a loss of power. Nothing in it had been acted on.
+/// The end of the journal that was cut off when it was opened, because it looked like a commit that a loss of power
+/// interrupted. The replica never acts on the records of such a commit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Torn {
     pub segment: u32,
@@ -178,9 +184,10 @@ pub struct Torn {
 }
 
 impl Journal {
-    /// Opens the journal of a group, or begins it. All of it is read and verified; a torn end is cut off and noted in
-    /// the summary. The [`Replay`] yields what a replica needs that starts from the checkpoint after instance `after`:
-    /// in the order of the journal, every body that may still be ordered and all records that are not bodies.
+    /// Opens the journal of a group, or begins it. The whole journal is read and verified; a half-written last commit
+    /// is cut off and noted in the summary. The [`Replay`] yields what a replica needs that starts from the checkpoint
+    /// after instance `after`: in the order of the journal, every request body that may still be ordered and all other
+    /// records.
     ///
     /// # Errors
     /// The disk fails; the journal is damaged ([`JournalError::is_damage`]), and then nothing was changed; or it is
@@ -197,13 +204,14 @@ impl Journal {
         for (instance, digest, place) in std::mem::take(&mut survey.forgotten) {
             match shared.locate(digest, place)? {
                 Some(body) => survey.mark_for_replay(body),
-                // The body may have been in the truncated part of the journal. The replica decides whether that
-                // matters.
+                // If the journal was truncated, the decided request's body may have been in the deleted part. The
+                // replica decides during the replay whether that matters.
                 None if survey.first > 0 => {}
                 None => return Err(JournalError::BodyMissing { instance, digest }),
             }
         }
-        // Remove the leftover of an interrupted segment restoration, which only takes space.
+        // Remove the temporary copy that an interrupted restoration of a deleted segment may have left. It only takes
+        // space.
         if disk.open(watch::COPY_NAME).is_ok() {
             drop(disk.remove(watch::COPY_NAME));
         }
@@ -236,12 +244,12 @@ impl Journal {
         Ok((journal, replay))
     }
 
-    /// Notes this replica as the [`owner`] before the next decision is written.
+    /// Arranges that `me` is recorded as the journal's [`owner`] just before the next decision is written.
     pub(crate) const fn claim_at_next_decision(&mut self, me: ReplicaId) {
         self.pending_owner = Some(me);
     }
 
-    /// A reader of what is committed.
+    /// A handle that reads committed decisions from any thread.
     #[must_use]
     pub fn reader(&self) -> JournalReader {
         JournalReader::new(Arc::clone(&self.shared))
@@ -258,16 +266,17 @@ impl Journal {
         self.options.durability
     }
 
-    /// Bytes appended since the last commit. Packed bodies count with their full length.
+    /// The size of the records appended since the last commit, counted as if no certificates were replaced by numbers.
     #[must_use]
     pub const fn uncommitted_bytes(&self) -> u64 {
         self.uncommitted_bytes
     }
 
-    /// Takes a record into the next commit.
+    /// Appends a record, which becomes durable with the next [`Journal::commit`].
     ///
     /// # Errors
-    /// The record is too large, and was not taken; the disk failed, and the journal has stopped; or it had stopped.
+    /// The record is too large, and was not appended. Or the disk failed, now or earlier, and the journal accepts
+    /// nothing more.
     pub fn append(&mut self, record: &Record) -> Result<(), JournalError> {
         self.guarded(|journal| journal.try_append(record))
     }
@@ -275,7 +284,8 @@ impl Journal {
     /// Makes everything appended durable. Without anything appended it does nothing.
     ///
     /// # Errors
-    /// The disk failed: nothing of this commit may be acted upon, and the journal has stopped. Or it had stopped.
+    /// The disk failed, now or earlier. The replica must not act on any record of this commit, and the journal accepts
+    /// nothing more.
     pub fn commit(&mut self) -> Result<Commit, JournalError> {
         self.guarded(Self::try_commit)
     }
@@ -303,7 +313,8 @@ impl Journal {
         let requests = if let Record::Decided(decided) = record { &decided.requests[..] } else { &[] };
         let size = entry::size(requests.len(), &encoded);
         let offset = self.written as usize + self.buffer.len();
-        // Allow for twice the size, because packing can make a record a little longer.
+        // The record must end within 32-bit offsets. Allow for twice its size, because packing certificates can make a
+        // record a little longer.
         if size > RECORD_BYTES_MAX || offset + HEAD_BYTES + 2 * size > u32::MAX as usize {
             return Err(JournalError::TooLarge { bytes: size });
         }
@@ -326,7 +337,8 @@ impl Journal {
         Ok(())
     }
 
-    /// Keeps the positions of bodies, decisions and marks.
+    /// Remembers the position of an appended record if it is a request body, a decision or a checkpoint's
+    /// `Record::Mark`.
     fn on_record(&mut self, record: &Record, position: Position) {
         match record {
             Record::Body(request) => self.bodies.on_body(request.digest(), position),
@@ -372,7 +384,7 @@ impl Journal {
         Ok(())
     }
 
-    /// Goes on in a new segment, which is durable with its name before it takes a record.
+    /// Begins the next segment file. The file and its name are durable before any record is written to it.
     fn roll(&mut self) -> Result<(), JournalError> {
         let number = self.segment.number.checked_add(1).ok_or(JournalError::Full)?;
         let file = self.disk.create(&segment::name(number))?;
@@ -390,8 +402,9 @@ impl Journal {
         Ok(())
     }
 
-    /// A failed sync can leave bytes in the page cache that never reached the disk, and a later read would take them
-    /// for durable. Nothing acted on them, so they are truncated if the disk allows it.
+    /// Stops the journal after a disk error, and truncates the uncommitted bytes if the disk allows it. A failed sync
+    /// can leave them in the page cache only, and a later read would take them for durable. The replica has not acted
+    /// on them.
     fn stop(&mut self) {
         self.is_stopped = true;
         if let Err(error) = self.segment.file.truncate(u64::from(self.committed)) {

@@ -1,10 +1,11 @@
 //! Records which replica's journal a folder holds. A replica that started on another's journal would have forgotten its
 //! own votes.
 //!
-//! The note is the name of an empty file, which no flipped bit in a block can change and earlier releases ignore.
+//! The owner's number is in the name of an empty file, which no flipped bit in a block can change and earlier releases
+//! ignore.
 //!
-//! The note is made with a new decision, which shows that the others take the process for that member. A start proves
-//! nothing: the process may have another member's keys, and its note would lock the true owner out.
+//! That file is created with a new decision, which shows that the other members take the process for that member. A
+//! start proves nothing: the process may have another member's keys, and would then lock the true owner out.
 
 use mod_smart::ReplicaId;
 

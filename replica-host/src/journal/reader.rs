@@ -20,7 +20,8 @@ use crate::journal::scan::{Scan, Step};
 use crate::journal::segment::{NOT_FOLLOWED, Segment};
 use crate::journal::start::Start;
 
-/// Reads decisions of a [`crate::journal::Journal`]. Clones share what they know; any thread may use one.
+/// Reads the committed decisions of a [`crate::journal::Journal`]. Any thread may use a reader, and clones share their
+/// index and caches.
 #[derive(Clone, Debug)]
 pub struct JournalReader {
     shared: Arc<Shared>,
@@ -44,13 +45,14 @@ impl JournalReader {
         (index.committed.0 + 1).saturating_sub(index.first())
     }
 
-    /// Is this checkpoint's mark in the committed part that is still kept?
+    /// Whether the journal holds a committed `Record::Mark` for the checkpoint after `instance`, and has not truncated
+    /// it.
     #[must_use]
     pub fn has_mark(&self, instance: InstanceId) -> bool {
         self.shared.index().has_mark(instance)
     }
 
-    /// Why the next start could not use the journal, as far as that is known.
+    /// Describes a missing or damaged file that would keep the next start from using the journal, if one is known.
     pub(crate) fn flaw(&self) -> Option<String> {
         let first = self.shared.index().first();
         let mut flaws = self.shared.flaws();
@@ -58,7 +60,8 @@ impl JournalReader {
         flaws.missing.clone().or_else(|| flaws.damaged.values().next().map(|found| found.what.clone()))
     }
 
-    /// Verifies again each segment that was found damaged, if any segment was restored since that verification began.
+    /// Verifies again each segment that was found damaged before the latest restoration of a deleted segment, because
+    /// that restoration may have repaired it.
     pub(super) fn verify_outdated_findings(&self) {
         let flaws = self.shared.flaws();
         let outdated = flaws.damaged.iter().filter(|(_, found)| found.restorations < flaws.restorations);
@@ -101,7 +104,7 @@ impl JournalReader {
         if number > last {
             return None;
         }
-        // An error does not count if a truncation has deleted the segment meanwhile.
+        // Ignore the error if a truncation has deleted the segment during the verification.
         let verified = verify().or_else(|error| self.shared.check_kept(number).map_or(Ok(0), |()| Err(error)));
         match &verified {
             Ok(_) => drop(self.shared.flaws().damaged.remove(&number)),
@@ -138,7 +141,8 @@ impl JournalReader {
                     batches.push(batch);
                 }
                 Ok(None) => break,
-                // Return what was read so far. The caller gets the error when it asks for the failing instance first.
+                // Return the decisions that were read before the error. The caller gets the error when it next asks
+                // from the failing instance on.
                 Err(_) if !batches.is_empty() => break,
                 Err(error) => return Err(error),
             }
@@ -159,9 +163,9 @@ impl Truncator {
         Self { shared }
     }
 
-    /// Deletes whole segments before the one that holds this checkpoint's mark; if that mark is not known, the newest
-    /// known one before it. Returns the number of segments deleted. The caller knows that everything that recovery
-    /// needs comes after the mark.
+    /// Deletes the segments before the one that holds the `Record::Mark` of the checkpoint after instance `mark`. If
+    /// that record is not known, uses the newest known one before it. Returns the number of segments deleted. The
+    /// caller must be sure that recovery needs nothing from before that record.
     ///
     /// # Errors
     /// The disk fails. The segments are then either still part of the journal or not, and the journal is valid in both
@@ -193,7 +197,7 @@ pub(crate) struct Shared {
     group: GroupId,
     index: Mutex<Index>,
     truncating: Mutex<()>,
-    /// Segments that were read lately, the latest last.
+    /// The open segment files that readers used recently, the most recent last.
     open: Mutex<VecDeque<Arc<Segment>>>,
     /// The cached results of `locate`: for each digest, the position before which it was sought, and where its body was
     /// found.
@@ -201,21 +205,22 @@ pub(crate) struct Shared {
     flaws: Mutex<Flaws>,
 }
 
-/// What is known to be wrong with the files.
+/// The missing and damaged files of a running journal, as far as they are known.
 #[derive(Debug, Default)]
 pub(crate) struct Flaws {
     /// The file that the writer found missing at its last check, as a message.
     pub(crate) missing: Option<String>,
-    /// What the last verification of each segment has found.
+    /// The damage that the latest verification of each segment found, by segment number.
     damaged: BTreeMap<u32, Finding>,
-    /// How many segments were restored.
+    /// How many deleted or replaced segment files the writer has restored.
     restorations: u64,
 }
 
 #[derive(Debug)]
 struct Finding {
     what: String,
-    /// The value of [`Flaws::restorations`] when the verification began.
+    /// How many segments had been restored when this verification began. A later restoration may have repaired the
+    /// damage.
     restorations: u64,
 }
 
@@ -243,7 +248,7 @@ impl Shared {
         lock(&self.index)
     }
 
-    /// A segment, opened if it is not open.
+    /// Returns the segment with this number from the readers' cache of open files, opening it if necessary.
     ///
     /// # Errors
     /// The disk fails, the segment's head is damaged, or the segment was truncated away.
@@ -293,8 +298,8 @@ impl Shared {
         segment.entry(position, segment.read(position)?)
     }
 
-    /// The newest body with this digest before a position. Scans the journal backwards, for positions that the writer
-    /// has forgotten.
+    /// Finds the newest request body with this digest that precedes `before`, by scanning the segments backwards.
+    /// Needed if the writer had already dropped the body's position from memory when it wrote the decision.
     pub(crate) fn locate(&self, digest: Digest, before: Position) -> Result<Option<Position>, JournalError> {
         let known = lock(&self.located).get(&digest).copied();
         match known {
@@ -361,7 +366,8 @@ impl Shared {
                 break;
             }
             let (request, plain_bytes) = self.read_body(*digest, at)?;
-            // What a packed body takes in memory is known only now.
+            // A body whose certificates were replaced by numbers is larger in memory than on the disk. Count the
+            // difference, which is known only after reading.
             bytes += plain_bytes.saturating_sub(at.length as usize);
             requests.push(request);
         }
@@ -393,7 +399,8 @@ impl Shared {
         }
     }
 
-    /// The error for a missing body. A journal that was never truncated must have it.
+    /// The error for a decision whose request body cannot be found. That is damage only if the journal was never
+    /// truncated.
     fn missing(&self, instance: InstanceId, digest: Digest) -> JournalError {
         match self.index().first() {
             0 => JournalError::BodyMissing { instance, digest },
@@ -408,8 +415,8 @@ impl Shared {
 
     /// Visits every committed record of a segment.
     fn scan(&self, number: u32, mut show: impl FnMut(Position, Entry)) -> Result<(), JournalError> {
-        // Read the committed end before opening the segment, because the writer may go on in a restored copy of the
-        // segment.
+        // Read the committed end before opening the segment. The writer may replace a deleted segment by a copy and go
+        // on there, and an end that is read later could lie beyond the file that was opened.
         let (last, end) = self.index().committed;
         let segment = self.segment(number)?;
         let end = if number == last { end } else { segment.len()? };

@@ -15,23 +15,24 @@ use crate::journal::reader::Shared;
 use crate::journal::scan::{Scan, Step};
 use crate::journal::survey::Survey;
 
-/// The records to replay, in journal order: all but the bodies that the checkpoint has settled. Ends after an error.
-/// Later appends are not included.
+/// An iterator over the records to replay at a start, in journal order: all except the request bodies that decisions up
+/// to the checkpoint have ordered. It ends after an error, and does not include records that are appended later.
 #[derive(Debug)]
 pub struct Replay {
     summary: Summary,
     shared: Arc<Shared>,
-    /// The bodies to replay that precede `from`.
+    /// The positions of the request bodies that must be replayed although they lie before the position `from`.
     early: BTreeSet<Position>,
-    /// Every body from this position on is replayed. `None` if no record is about an instance after the checkpoint.
+    /// The position of the first record about an instance after the checkpoint, if there is one. Every request body
+    /// from there on is replayed.
     from: Option<Position>,
-    /// What is read next; none at the end.
+    /// Where the replay reads next. `None` once it has ended.
     scan: Option<Place>,
-    /// The last segment, and where its records ended when it was opened.
+    /// The number of the last segment, and the offset at which its records ended when the journal was opened.
     end: (u32, u32),
 }
 
-/// The position of the replay.
+/// Where a replay reads next: at the start of the segment with this number, or inside a segment.
 #[derive(Debug)]
 enum Place {
     Begin(u32),

@@ -17,14 +17,14 @@ use crate::journal::segment::{SEGMENT_HEAD_BYTES, Segment};
 #[derive(Debug)]
 pub(crate) struct Scan {
     segment: Arc<Segment>,
-    /// Where to stop: the end of the file, or of what is committed.
+    /// The offset at which the scan stops: the end of the file, or of its committed part.
     end: u32,
     offset: u32,
     /// The offset of the previous frame, or 0 for the head of the segment.
     before: u32,
     /// The offset up to which the frames read so far say that the segment was synced.
     synced: u32,
-    /// The checksum the next frame must follow, if the frame before was read.
+    /// The checksum of the previous frame, which the next frame must name as its predecessor.
     chain: Option<u32>,
     window: Vec<u8>,
     window_start: u32,
@@ -41,7 +41,7 @@ pub(crate) enum Step<Payload = Bytes> {
     Bad(Bad),
 }
 
-/// A place where no good frame follows the one before.
+/// An offset in a segment at which the scan expected a frame and found damage or a torn write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Bad {
     pub(crate) offset: u32,
@@ -69,7 +69,8 @@ impl Scan {
         self.synced
     }
 
-    /// The checksum of the last frame read, or what the first one must follow.
+    /// The checksum that the next frame must name as its predecessor: that of the last frame read, or at first the one
+    /// in the segment's head.
     pub(crate) fn chain(&self) -> u32 {
         self.chain.unwrap_or(self.segment.chain)
     }
@@ -78,7 +79,8 @@ impl Scan {
         &self.segment
     }
 
-    /// Reads the next frame. After anything but a frame, the answer stays the same.
+    /// Reads the next frame. At the end or at a bad frame the scan does not advance, so further calls give the same
+    /// result.
     pub(crate) fn step(&mut self) -> Result<Step, DiskError> {
         self.advance(Bytes::copy_from_slice)
     }
@@ -116,7 +118,8 @@ impl Scan {
         Ok(Step::Frame(Position { segment: self.segment.number, offset, length: head.length }, payload))
     }
 
-    /// Was the bad place ever durable? True if any frame from there on was written after a sync that covered the place.
+    /// Whether the bad bytes had been synced, so that they are damage and not a torn write. True if any later frame
+    /// says that the segment was synced beyond them when that frame was written.
     pub(crate) fn was_synced(&mut self, bad: &Bad) -> Result<bool, DiskError> {
         let (end, mark) = (self.end, self.segment.stamp.mark);
         let mut at = bad.offset;
@@ -137,8 +140,8 @@ impl Scan {
         Ok(false)
     }
 
-    /// Is there an intact frame at `at`, chained or not, which claims that the byte at `suspect` was synced before the
-    /// frame was written?
+    /// Whether an intact frame begins at offset `at` and says that the byte at `suspect` was synced before the frame
+    /// was written. The frame's link to its predecessor is not checked.
     fn claims_sync_beyond(&mut self, suspect: u32, at: u32) -> Result<bool, DiskError> {
         let stamp = self.segment.stamp;
         let space = u64::from(self.end - at) - HEAD_BYTES as u64;
@@ -150,7 +153,8 @@ impl Scan {
         Ok(stamp.is_intact(at, head, &frame[HEAD_BYTES..]))
     }
 
-    /// The `bytes` bytes at `offset`, read through the scan's buffer. They must lie before the end.
+    /// The `bytes` bytes at `offset` of the segment, read through the scan's buffer. They must lie before the end of
+    /// the scan.
     fn view(&mut self, offset: u32, bytes: usize) -> Result<&[u8], DiskError> {
         let held = u64::from(self.window_start)..u64::from(self.window_start) + self.window.len() as u64;
         if !(held.contains(&u64::from(offset)) && u64::from(offset) + bytes as u64 <= held.end) {

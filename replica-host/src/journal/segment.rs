@@ -25,17 +25,19 @@ use crate::journal::limits::RECORD_BYTES_MAX;
 pub(crate) use crate::journal::segment_name::name;
 use crate::journal::segment_name::parse;
 
-/// The format of a segment. A journal may have segments of both.
+/// The format of a segment file. One journal may have segments of both formats.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Format {
-    /// Records are stored unpacked. The library writes this format, and the journals of orderers up to 0.3.0 begin in it.
+    /// Records are stored as they are. `replicated-service` writes this format, and the journals of orderers up to
+    /// release 0.3.0 begin in it.
     #[default]
     Plain = 1,
-    /// Request bodies may be [packed](crate::dictionary). They refer only to their own segment.
+    /// In request bodies, an X.509 certificate that occurs earlier in the same segment may be [replaced by a
+    /// number](crate::dictionary).
     Packed = 2,
 }
 
-/// Why an intact frame gives no record.
+/// Why the payload of a frame cannot be decoded into a record, although its checksum is right.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum EntryError {
     #[error(transparent)]
@@ -59,7 +61,7 @@ pub(crate) struct Segment {
 }
 
 impl Segment {
-    /// Makes the file and writes the head. Not durable yet.
+    /// Creates a segment file and writes its head, without syncing.
     pub(crate) fn create(
         disk: &dyn Disk,
         number: u32,
@@ -70,7 +72,7 @@ impl Segment {
         Self::begin(disk.create(&name(number))?, number, group, chain, format)
     }
 
-    /// Writes the head into an empty file.
+    /// Writes a segment's head into an empty file.
     pub(crate) fn begin(
         file: Arc<dyn DiskFile>,
         number: u32,
@@ -147,7 +149,8 @@ impl Segment {
         Ok(Bytes::from(frame).slice(HEAD_BYTES..))
     }
 
-    /// Decodes the payload of an intact frame that was decoded before, so that any failure is damage.
+    /// Decodes the record in a frame's payload. The record was decodable when the journal was opened or written, so a
+    /// failure counts as damage and not as an unknown format.
     ///
     /// # Errors
     /// The disk fails, or the payload or a certificate that it names is damaged.
@@ -165,7 +168,8 @@ impl Segment {
         };
         let end = u64::from(position.offset) + (HEAD_BYTES + payload.len()) as u64;
         let read = |at: u64| {
-            // A definition precedes its use, so nothing uncommitted is read.
+            // Read a certificate's definition no further than to the end of this record. A definition precedes its use,
+            // and later bytes may be uncommitted.
             let mut bytes = vec![0; end.saturating_sub(at).min(DEFINITION_BYTES_MAX as u64) as usize];
             self.file.read_at(at.min(end), &mut bytes)?;
             Ok::<_, EntryError>(bytes)
@@ -176,7 +180,8 @@ impl Segment {
         Ok(Entry::decode(plain.into())?)
     }
 
-    /// The length of the segment file. One that does not fit into `u32`, like positions, counts as damaged.
+    /// The length of the segment file. A length beyond `u32` is reported as damage, because the writer's offsets have
+    /// 32 bits.
     pub(crate) fn len(&self) -> Result<u32, JournalError> {
         let bytes = self.file.len()?;
         u32::try_from(bytes).map_err(|_| self.damaged(u32::MAX, "the segment is longer than any that was written"))
@@ -194,7 +199,8 @@ pub(crate) fn numbers(disk: &dyn Disk) -> Result<Vec<u32>, DiskError> {
     Ok(numbers)
 }
 
-/// The stamp in the head of a segment.
+/// Reads from a segment's head the two values that frames are checked against: the random marker and the head's
+/// checksum.
 pub(super) fn stamp_of(head: &[u8; SEGMENT_HEAD_BYTES]) -> Stamp {
     let field = |at: usize| [head[at], head[at + 1], head[at + 2], head[at + 3]];
     Stamp { mark: field(48), seed: u32::from_be_bytes(field(SEGMENT_HEAD_BYTES - 4)) }
@@ -223,10 +229,10 @@ fn random_mark() -> [u8; 4] {
     ((random >> 32) as u32 ^ random as u32).to_be_bytes()
 }
 
-/// Bytes before the first frame.
+/// The size of a segment's head, which precedes its first frame.
 pub(crate) const SEGMENT_HEAD_BYTES: usize = 60;
 
-/// What is wrong with a segment whose last frame is not the `chain` of the next.
+/// The reason that is reported if a segment's head does not name the checksum of the previous segment's last frame.
 pub(crate) const NOT_FOLLOWED: &str = "the next segment does not follow the last record of this one";
 
 const MAGIC: &[u8; 8] = b"bftjrnl\n";

@@ -17,12 +17,13 @@ use crate::journal::error::JournalError;
 use crate::journal::limits::DAMAGED_KEPT_MAX;
 use crate::journal::{segment, segment_name};
 
-/// The first segment of a journal.
+/// The content of `journal.start`: the segment with which the journal begins, and what becomes of earlier segments.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Start {
     /// Number of the first segment.
     pub(crate) first: u32,
-    /// Segments from this one up to `first` are kept for inspection.
+    /// The segments from this number up to `first` belong to a damaged journal. They are renamed and kept for
+    /// inspection, instead of deleted.
     pub(crate) aside: u32,
 }
 
@@ -32,7 +33,7 @@ impl Start {
         Self { first, aside: first }
     }
 
-    /// Reads the start of the journal on this disk.
+    /// Reads `journal.start`. Without that file the journal begins with segment 0.
     ///
     /// # Errors
     /// The disk fails, or the file is damaged or another group's or version's.
@@ -70,10 +71,10 @@ impl Start {
         Ok(start)
     }
 
-    /// Makes this the start of the journal. Durable in full or not at all.
+    /// Replaces `journal.start` with this content, durably and atomically.
     ///
     /// # Errors
-    /// The disk fails: then the old start counts, or this one does already.
+    /// The disk fails. The file then has either the old content or the new.
     pub(crate) fn write(self, disk: &dyn Disk, group: GroupId) -> Result<(), DiskError> {
         let mut bytes = Vec::with_capacity(START_BYTES);
         bytes.extend_from_slice(MAGIC);
@@ -85,8 +86,8 @@ impl Start {
         disk.replace(START_NAME, TEMPORARY_NAME, &bytes)
     }
 
-    /// Deletes the segments before the first one, or renames them if they are set aside. May be interrupted anywhere
-    /// and done again.
+    /// Deletes the segment files before the journal's first segment, or renames them if they belong to a damaged
+    /// journal that is set aside. Safe to interrupt and to repeat.
     pub(crate) fn clear(self, disk: &dyn Disk) -> Result<(), DiskError> {
         let mut is_changed = false;
         for number in segment::numbers(disk)?.into_iter().filter(|number| *number < self.first) {
@@ -103,8 +104,8 @@ impl Start {
     }
 }
 
-/// Moves a damaged journal aside as a whole, so that the next opening begins an empty one. Only the newest
-/// [`DAMAGED_KEPT_MAX`] are kept. Returns the prefix of its segments' new names.
+/// Renames all segments of a damaged journal, so that the next opening begins an empty one. Only the newest
+/// [`DAMAGED_KEPT_MAX`] such journals are kept. Returns the prefix of the segments' new names.
 ///
 /// # Errors
 /// The disk fails. The damaged journal is then still in its place, or not part of the journal any more.
@@ -119,7 +120,8 @@ pub fn set_aside(disk: &dyn Disk, group: GroupId) -> Result<String, JournalError
     Ok(prefix(first))
 }
 
-/// Deletes all but the newest journals that were moved aside.
+/// Deletes the files of damaged journals that were set aside, except for the newest [`DAMAGED_KEPT_MAX`] journals.
+/// Returns whether it deleted any.
 fn forget_damaged(disk: &dyn Disk) -> Result<bool, DiskError> {
     let names = disk.list()?;
     let mut kept: Vec<u32> = names.iter().filter_map(|name| incident(name)).collect();
@@ -137,8 +139,8 @@ fn prefix(incident: u32) -> String {
     format!("damaged-{incident:06}-")
 }
 
-/// The number of the damaged journal that this set-aside file belonged to: that of the segment with which the next
-/// journal began.
+/// Parses the number in the name of a set-aside segment, `damaged-NUMBER-…`. It identifies the damaged journal, and is
+/// the number of the segment with which the next journal began.
 fn incident(name: &str) -> Option<u32> {
     let (number, rest) = name.strip_prefix("damaged-")?.split_once('-')?;
     segment_name::parse(rest).and(number.parse().ok())

@@ -2,8 +2,8 @@
 //!
 //! It verifies every record, cuts off a torn tail and builds the index.
 //!
-//! It also finds the bodies to replay into a replica that starts from a checkpoint: those that no decision up to the
-//! checkpoint has settled. They may be anywhere. All other records are always replayed.
+//! It also finds the request bodies to replay into a replica that starts from a checkpoint: those that no decision up
+//! to the checkpoint has ordered. They may be anywhere in the journal. All other records are always replayed.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -28,11 +28,13 @@ pub(crate) struct Survey {
     pub(crate) bodies: Bodies,
     pub(crate) index: Index,
     pub(crate) end: End,
-    /// Bodies to replay that precede `from`.
+    /// The positions of the request bodies that must be replayed although they lie before the position `from`.
     pub(crate) early: BTreeSet<Position>,
-    /// The first record about an instance after the checkpoint: every body from here on is replayed.
+    /// The position of the first record about an instance after the checkpoint. Every request body from there on is
+    /// replayed.
     pub(crate) from: Option<Position>,
-    /// Bodies of decisions after the checkpoint whose positions were forgotten, with the place of the decision.
+    /// The requests of decisions after the checkpoint whose bodies must still be searched for, because their positions
+    /// are not known. Each has the decision's instance, the request's digest and the decision's position.
     pub(crate) forgotten: Vec<(InstanceId, Digest, Position)>,
     pub(crate) after: InstanceId,
     pub(crate) first: u32,
@@ -47,7 +49,7 @@ pub(crate) struct End {
     pub(crate) segment: Arc<Segment>,
     pub(crate) offset: u32,
     pub(crate) chain: u32,
-    /// By how many bytes packing has shortened the segment.
+    /// How many bytes the segment has saved by replacing repeated certificates with numbers.
     pub(crate) saved: usize,
 }
 
@@ -62,7 +64,8 @@ impl Survey {
         let start = Start::read(disk, group)?;
         let numbers = segment::range(disk, start.first)?;
         if options.durability == Durability::Full && start != Start::default() {
-            // The start file may not be durable yet, and the segments that it releases are deleted now.
+            // Make sure that `journal.start` is durable before the segments that precede its first one are deleted
+            // below.
             disk.sync_names()?;
         }
         start.clear(disk)?;
@@ -106,7 +109,7 @@ impl Survey {
         }
     }
 
-    /// Goes on to the next segment, which must follow the one before.
+    /// Moves the pass on to the next segment, whose head must name the checksum of the current segment's last frame.
     fn enter(&mut self, next: End) -> Result<(), JournalError> {
         if next.chain != self.end.chain {
             return Err(self.end.segment.damaged(self.end.offset, segment::NOT_FOLLOWED));
@@ -122,7 +125,7 @@ impl Survey {
         if let Some(bad) = self.read()? {
             return Err(self.end.segment.damaged(bad.offset, bad.reason));
         }
-        // What was read may be in the page cache only. The replica will act on it, so it must be durable.
+        // Sync the segment, because what was read may be in the page cache only, and the replica will act on it.
         if self.options.durability == Durability::Full {
             self.end.segment.file.sync()?;
         }
@@ -196,7 +199,8 @@ impl Survey {
                         None => self.forgotten.push((instance, digest, position)),
                     }
                 }
-                // An undecided body may have been acknowledged, and is replayed only if its position is kept.
+                // Bound only the positions of decided bodies. An undecided body may have been acknowledged to its
+                // client, and is replayed only if its position is kept.
                 self.bodies.bound(usize::MAX, self.options.bodies_recent_max);
             }
             Record::Mark(instance) => self.index.on_mark(instance, position.segment),
@@ -204,14 +208,15 @@ impl Survey {
         }
     }
 
-    /// Marks a body for replay, unless it will be replayed anyway.
+    /// Adds a request body to those that are replayed, unless it lies in the part of the journal that is replayed in
+    /// full.
     pub(crate) fn mark_for_replay(&mut self, body: Position) {
         if self.from.is_none_or(|from| body < from) {
             self.early.insert(body);
         }
     }
 
-    /// Ends the pass: undecided bodies are replayed too.
+    /// Adds all undecided request bodies to those that are replayed. Called once the whole journal has been read.
     pub(crate) fn mark_undecided_for_replay(&mut self) {
         let waiting: Vec<Position> = self.bodies.waiting().collect();
         for body in waiting {

@@ -17,26 +17,27 @@ use crate::journal::segment::{self, Segment};
 use crate::journal::start::START_NAME;
 use crate::journal::{Journal, JournalError};
 
-/// Closed segments whose descriptors are kept, each with its length.
+/// The writer's open descriptors of its newest completed segments, from which it restores them if their files are
+/// deleted.
 #[derive(Debug, Default)]
 pub(super) struct Watch {
-    /// The segment that was closed since the last check, with its length.
+    /// The segment that the writer completed since the last check of the files, with its length.
     pub(super) closed: Option<(Arc<Segment>, u32)>,
     held: BTreeMap<u32, (Arc<Segment>, u32)>,
-    /// When the last attempt to restore a segment failed, and the pause before the next. Copies take space that other
-    /// groups may need.
+    /// When the last attempt to restore a deleted segment failed, and the pause before the next attempt. There is a
+    /// pause because the copies take disk space that other groups may need.
     failed: Option<(Instant, Duration)>,
 }
 
 impl Journal {
-    /// Was a segment closed since the last [`Self::watch_files`]? Then that call is due: the next roll would drop a
-    /// descriptor that may be the last trace of a segment.
+    /// Whether the writer has begun a new segment since the last [`Self::watch_files`]. If so, call that now: the next
+    /// new segment would close a descriptor that may be the last trace of a deleted file.
     pub(crate) const fn has_rolled(&self) -> bool {
         self.watch.closed.is_some()
     }
 
-    /// Restores deleted segments where possible, and tells the readers what else the next start would miss. Call it
-    /// between commits.
+    /// Checks the journal's files, and restores deleted segments where possible. Records any other loss that the next
+    /// start would meet, so that readers can report it. Call it between commits.
     ///
     /// # Errors
     /// The disk failed while a segment was begun, and the journal has stopped.
@@ -52,8 +53,8 @@ impl Journal {
             if let Some(copy) = self.try_to_restore(&segment, len, now) {
                 self.watch.held.insert(segment.number, (copy, len));
             } else if let Err(error) = self.check_segment(&segment, len)
-                // A truncation writes `journal.start`, then raises `first`, then deletes. So reading `first` after the
-                // check never mistakes a truncation for a loss.
+                // A truncation writes `journal.start`, then raises the index's first segment, then deletes files. So
+                // reading the first segment after the failed check never mistakes a truncation for a loss.
                 && segment.number >= self.shared.index().first()
             {
                 missing = missing.or_else(|| loss(&error));
@@ -71,7 +72,8 @@ impl Journal {
         Ok(())
     }
 
-    /// Keeps the descriptors of the newest closed segments. Those of an earlier run are opened by name.
+    /// Keeps the newest completed segments open, so that they can be restored if deleted. Those that an earlier run
+    /// wrote are opened by name.
     pub(super) fn hold_closed(&mut self) {
         let (held, open) = (&mut self.watch.held, self.segment.number);
         let first = self.shared.index().first().max(open.saturating_sub(SEGMENTS_HELD_MAX));
@@ -87,8 +89,8 @@ impl Journal {
         }
     }
 
-    /// Checks that the open segment is still on the disk, and restores or closes it if not. Returns the flaw if neither
-    /// was done.
+    /// Checks that the segment being written is still on the disk. If not, restores it, or else begins a new segment so
+    /// that a start notices the gap. Returns a description of the loss if neither was done.
     fn watch_open_segment(&mut self, now: Instant) -> Result<Option<String>, JournalError> {
         let Err(cause) = self.check_segment(&self.segment, self.committed) else { return Ok(None) };
         let Some(flaw) = loss(&cause) else { return Ok(None) };
@@ -96,7 +98,8 @@ impl Journal {
             self.segment = copy;
             return Ok(None);
         }
-        // If the folder was replaced, write a new segment there only if a start could take its files for this journal.
+        // If somebody has replaced the journal's folder, begin a new segment there only if it holds segments, which a
+        // start could mistake for this journal. The gap before the new segment prevents that.
         if !self.disk.is_in_place() && segment::numbers(&*self.disk).unwrap_or_default().is_empty() {
             return Ok(Some(flaw));
         }
@@ -123,8 +126,8 @@ impl Journal {
         is_lost && is_kept && segment.len().is_ok_and(|it| it >= len) && self.disk.is_in_place()
     }
 
-    /// Restores a segment from its descriptor, if that is needed and due. Returns the copy once it is durable under the
-    /// segment's name.
+    /// Restores a deleted or replaced segment from its open descriptor, unless the pause after a failed attempt still
+    /// lasts. Returns the copy once it is durable under the segment's name.
     fn try_to_restore(&mut self, segment: &Segment, len: u32, now: Instant) -> Option<Arc<Segment>> {
         if self.watch.failed.is_some_and(|(at, pause)| now < at + pause) || !self.needs_copy(segment, len) {
             return None;
@@ -164,7 +167,7 @@ impl Journal {
         self.disk.sync_names()
     }
 
-    /// Would a start find all of the segment under its name?
+    /// Checks that a restart would find this segment, with at least `len` bytes, under its file name.
     fn check_segment(&self, segment: &Segment, len: u32) -> Result<(), JournalError> {
         let named = Segment::open(&*self.disk, segment.number, self.group)?;
         if named.stamp.mark != segment.stamp.mark || self.is_stale(&named, len)? {
@@ -173,8 +176,8 @@ impl Journal {
         Ok(())
     }
 
-    /// Is the file under a segment's name too short, or merely a copy of the open segment? Even a whole copy of that
-    /// one would lack the next commit.
+    /// Whether the file under a segment's name is shorter than `len`, or is only a copy of the segment being written.
+    /// Even a complete copy of that segment would lack the next commit.
     fn is_stale(&self, named: &Segment, len: u32) -> Result<bool, JournalError> {
         let is_displaced = named.number == self.segment.number
             && named.file.identity().zip(self.segment.file.identity()).is_some_and(|(named, open)| named != open)
@@ -183,7 +186,8 @@ impl Journal {
     }
 
     fn check_names(&self) -> Result<(), JournalError> {
-        // List the files before reading `first`, so that a concurrent truncation never looks like a loss.
+        // List the files before reading the number of the first segment, so that a concurrent truncation never looks
+        // like a loss.
         let present = segment::numbers(&*self.disk)?;
         let first = self.shared.index().first();
         if first > 0 {

@@ -1,7 +1,7 @@
 //! Verification of Ed25519 signatures, with precomputed tables for the clients that sign often.
 //!
-//! Members' signatures always go to [`verify_by_library`]: quorums rest on them, and `f` does not cover a bug that all
-//! nodes share.
+//! Members' signatures are always verified by the library aws-lc-rs ([`verify_by_library`]): quorums rest on them, and
+//! tolerating `f` faulty nodes does not help against a bug that all nodes share.
 //!
 //! The verdict is that of the library (aws-lc-rs), with or without a table: replicas must agree on every signature,
 //! also with those of releases that have no tables. To limit the harm of a bug, the library verifies again whatever a
@@ -31,17 +31,18 @@ use quick_cache::sync::Cache;
 use self::prepared_key::PreparedKey;
 use self::tables::Tables;
 
-/// Did this client's key sign these bytes?
+/// Verifies a client's Ed25519 signature, with a precomputed table if this key signs often.
 pub(super) fn verify_client(key: &[u8; 32], message: &[u8], signature: &Signature) -> bool {
     VERIFIER.verify(key, message, signature)
 }
 
-/// Makes AWS-LC verify every further Ed25519 signature in this process, without tables. Cannot be undone.
+/// Makes AWS-LC verify every further Ed25519 signature in this process, without the precomputed tables for frequent
+/// keys. Cannot be undone.
 pub fn switch_tables_off() {
     VERIFIER.is_off.store(true, Relaxed);
 }
 
-/// How many Ed25519 tables this process holds, for tests.
+/// How many client keys have a precomputed verification table in this process. For tests.
 #[must_use]
 pub fn table_count() -> usize {
     VERIFIER.keys.small.len() + VERIFIER.keys.large.len()
@@ -49,12 +50,13 @@ pub fn table_count() -> usize {
 
 static VERIFIER: LazyLock<Verifier> = LazyLock::new(Verifier::default);
 
-/// The tables of a process, for all its groups.
+/// The verifier of clients' signatures, with its precomputed tables. All groups of a process share one.
 #[derive(Default)]
 struct Verifier {
     keys: FrequentKeys,
     acceptances: AtomicU32,
-    /// Whether tables are disabled: by the setting, or because one disagreed with the library.
+    /// Whether the precomputed tables are disabled: by [`switch_tables_off`], or because a table's verdict differed
+    /// from that of AWS-LC.
     is_off: AtomicBool,
 }
 
@@ -85,11 +87,13 @@ pub(super) fn verify_by_library(key: &[u8; 32], message: &[u8], signature: &Sign
     UnparsedPublicKey::new(&ED25519, key).verify(message, &signature.0).is_ok()
 }
 
-/// Decides which keys have a table. A key gets a small one soon, and a large one if it goes on signing.
+/// Decides which client keys get a precomputed verification table. A key gets a small table after a few valid
+/// signatures, and a large, faster one if it goes on signing.
 struct FrequentKeys {
     large: Tables<LARGE_BITS>,
     small: Tables<SMALL_BITS>,
-    /// Valid signatures that were verified without a large table. New entries are evicted first (S3-FIFO).
+    /// For each key, how many of its valid signatures were verified without a large table. The cache evicts new entries
+    /// first (S3-FIFO).
     counts: Cache<[u8; 32], Arc<AtomicU32>>,
     verifications: AtomicU64,
 }
@@ -106,7 +110,7 @@ impl Default for FrequentKeys {
 }
 
 impl FrequentKeys {
-    /// The verdict of the key's table, if it has one.
+    /// Verifies a signature with the key's precomputed table. `None` if the key has no table.
     fn verify(&self, key: &[u8; 32], message: &[u8], signature: &Signature) -> Option<bool> {
         let now = self.verifications.fetch_add(1, Relaxed);
         if let Some(prepared) = self.large.get(key, now) {
@@ -123,7 +127,8 @@ impl FrequentKeys {
         let Some(count) = self.counts.get(key) else {
             return self.counts.insert(*key, Arc::new(AtomicU32::new(1)));
         };
-        // `fetch_add` gives each count to exactly one thread, so only one thread makes the table.
+        // `fetch_add` gives each count to exactly one thread, so only one thread builds the key's table when the count
+        // reaches a threshold.
         let (count, now) = (count.fetch_add(1, Relaxed).wrapping_add(1), self.verifications.load(Relaxed));
         if count.is_multiple_of(SIGNATURES_BEFORE_LARGE_TABLE) && self.large.offer(key, now, || PreparedKey::new(key)) {
             self.small.remove(key);
@@ -133,15 +138,15 @@ impl FrequentKeys {
     }
 }
 
-/// The digit width of a large table, which takes 296 KiB. A small table takes 64 KiB.
+/// The bits of a scalar that one look-up in a large table covers. A large table takes 296 KiB, and a small one 64 KiB.
 const LARGE_BITS: usize = 7;
 const SMALL_BITS: usize = 4;
 const LARGE_TABLES_MAX: usize = 64;
 const SMALL_TABLES_MAX: usize = 2048;
-/// The most keys whose signatures are counted. Each takes about 100 bytes.
+/// The most client keys whose signatures are counted to find the frequent ones. Each takes about 100 bytes.
 const COUNTED_KEYS_MAX: usize = 4096;
-/// After how many signatures a key gets a large table. Building one costs as much as a dozen verifications without a
-/// table, and building a small one as much as three.
+/// After how many valid signatures a client key gets a large precomputed table. Building one costs as much as a dozen
+/// verifications without a table, and building a small one as much as three.
 const SIGNATURES_BEFORE_LARGE_TABLE: u32 = 128;
 const SIGNATURES_BEFORE_SMALL_TABLE: u32 = 16;
 const ACCEPTANCES_PER_CHECK: u32 = 256;

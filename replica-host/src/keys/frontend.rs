@@ -1,4 +1,4 @@
-//! The identity of a frontend: its sealing key, tied to a certificate by a credential.
+//! The identity of a frontend: the key that signs (seals) its requests, tied to a certificate by a credential.
 //!
 //! A frontend makes a fresh Ed25519 key at every start; its public half names the frontend. Nodes admit certificates,
 //! not keys, so the key of the certificate signs a statement that names the ordering group, the frontend and the
@@ -22,7 +22,7 @@ use crate::stages::Stage;
 use crate::tls::TlsError;
 use crate::tls::identity::TlsIdentity;
 
-/// The private key that names a frontend.
+/// The Ed25519 key with which a frontend signs its requests. Its public half is the frontend's id.
 pub struct FrontendKey {
     pair: Ed25519KeyPair,
     id: FrontendId,
@@ -71,7 +71,7 @@ pub fn verify_frontend(frontend: FrontendId, message: &[u8], signature: &Signatu
 pub struct Credential {
     /// The frontend's id, which is its public key.
     pub frontend: FrontendId,
-    /// The certificate in DER. The application decides whether it may have frontends.
+    /// The certificate in DER. The application decides whether its owner may run frontends.
     pub certificate: Bytes,
     /// The signature of the certificate's key over (group, frontend, certificate).
     pub signature: Bytes,
@@ -101,7 +101,7 @@ pub enum KeyError {
 }
 
 impl Credential {
-    /// Signs for `frontend` with the key of our own certificate.
+    /// Makes a credential for `frontend` in `group`, signed with the key of the certificate in `identity`.
     ///
     /// # Errors
     /// The certificate's key is of a kind that cannot sign.
@@ -111,7 +111,8 @@ impl Credential {
         Ok(Self { frontend, certificate, signature })
     }
 
-    /// Did the key of the certificate vouch for the frontend in this group? Says nothing about the certificate itself.
+    /// Verifies that the certificate's key has signed this credential for `group`. Does not check whether the
+    /// certificate is valid or trusted.
     pub fn verify(&self, group: GroupId) -> Result<(), KeyError> {
         if self.certificate.len() > CERTIFICATE_BYTES_MAX || self.signature.len() > SIGNATURE_BYTES_MAX {
             return Err(KeyError::Size);
@@ -173,7 +174,7 @@ fn algorithm_of(spki: &SubjectPublicKeyInfo<'_>) -> Result<&'static dyn Verifica
 }
 
 const CERTIFICATE_BYTES_MAX: usize = 16 << 10;
-/// The signature size of the largest RSA key, of 8192 bits.
+/// The longest signature that a credential may have: that of the largest RSA key, of 8192 bits.
 const SIGNATURE_BYTES_MAX: usize = 1024;
 
 #[cfg(test)]

@@ -20,7 +20,7 @@ use crate::disk::{DirDisk, Disk as _, DiskError};
 use crate::keys::VoteKeys;
 use crate::keys::{BindError, VoteBinding, VotePublicKey};
 
-/// The file with the vote key bindings of one ordering group.
+/// The file that stores the signed statements (bindings) by which the members of one group name their vote keys.
 #[derive(Debug)]
 pub(crate) struct VoteKeyStore {
     folder: PathBuf,
@@ -28,7 +28,7 @@ pub(crate) struct VoteKeyStore {
     /// The valid bindings that the file held at the start. They are written again byte for byte, because a replica
     /// signs its own binding anew at each start, and a start that fails must leave the file as it was.
     found: Vec<VoteBinding>,
-    /// How many bindings the file holds. A keyring never loses one.
+    /// How many bindings the file holds. The keyring only grows, so equal counts mean that the file is up to date.
     stored: AtomicUsize,
     writing: Mutex<()>,
 }
@@ -44,14 +44,14 @@ impl VoteKeyStore {
                 Err(error) => tracing::warn!(folder = %folder.display(), %error, "a stored vote key is damaged"),
             }
         }
-        // Written at once in every run: what was read may not have reached the disk, and the replica's own binding
+        // Write the file at every start: what was read may not have reached the disk, and the replica's own binding
         // must be there for the next start even if no other member is ever heard.
         let store = Self { folder, keyring, found, stored: AtomicUsize::new(0), writing: Mutex::default() };
         store.write().map(|()| store)
     }
 
-    /// Makes all bindings of the keyring durable. Costs nothing if they are already. Returns false if the node is
-    /// stopping.
+    /// Writes the file of vote keys if the keyring has learnt new ones, so that all are durable. Returns false if the
+    /// node is stopping.
     pub(crate) async fn keep(self: &Arc<Self>) -> Result<bool, DiskError> {
         if self.is_kept() {
             return Ok(true);
@@ -80,9 +80,9 @@ impl VoteKeyStore {
     }
 }
 
-/// The vote keys that the pinned key of `replica` has bound, as stored in the folder `group`, which may be any group's.
-/// A replica that binds another vote key counts as faulty for the rest of the group's life, so it should compare with
-/// these first. Blocks the thread.
+/// The vote keys that the pinned key of `replica` has signed for, according to the file in the folder `group`, which
+/// may be any group's. A replica that announces a second vote key counts as faulty for the rest of the group's life, so
+/// it should compare its key with these first. Blocks the thread.
 pub fn stored_vote_keys(group: &Path, keyring: &VoteKeys, replica: ReplicaId) -> io::Result<Vec<VotePublicKey>> {
     // Read without the folder's lock, which a running group needs for writing. The file is replaced atomically.
     let mut bytes = Vec::new();

@@ -24,7 +24,7 @@ pub struct VoteKey {
 pub struct VotePublicKey(pub [u8; 32]);
 
 impl VoteKey {
-    /// The label of the secret that a vote key is made from.
+    /// The label under which a member's long-term key derives the seed of its vote key.
     pub const LABEL: &[u8] = b"orderer-node vote key 1";
 
     /// Derives the vote key from `pinned`, the key by which the group's configuration knows this replica.
@@ -36,7 +36,7 @@ impl VoteKey {
         Self::from_secret(pinned.derive_secret(Self::LABEL))
     }
 
-    /// Makes the vote key from the secret that the pinned key derives under [`Self::LABEL`].
+    /// Makes the vote key from `seed`, the secret that the member's long-term key derives under [`Self::LABEL`].
     ///
     /// # Panics
     /// The system has no memory left.
@@ -69,7 +69,7 @@ impl fmt::Debug for VoteKey {
 }
 
 impl fmt::Display for VotePublicKey {
-    /// The first eight hexadecimal digits.
+    /// Writes the first eight hexadecimal digits of the key.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&hex::encode(&self.0[..4]))
     }

@@ -13,7 +13,7 @@ use mod_smart::{GroupId, ReplicaId};
 use super::pinned::{MemberKey, PinnedKey};
 use super::{VoteKey, VotePublicKey};
 
-/// "In this group, votes of this replica are signed with this key."
+/// A member's signed statement: "In this group, votes of this replica are signed with this key."
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VoteBinding {
     /// The group in which the binding holds.
@@ -21,11 +21,11 @@ pub struct VoteBinding {
     /// The replica that votes.
     pub replica: ReplicaId,
     pub vote_key: VotePublicKey,
-    /// The pinned key's signature over the other three fields.
+    /// The signature of the member's long-term (pinned) key over the group, the replica and the vote key.
     pub signature: Bytes,
 }
 
-/// Why a binding is rejected.
+/// Why a member's statement of its vote key fails verification.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum BindingReject {
     /// The binding was made for another ordering group.
@@ -40,11 +40,11 @@ pub enum BindingReject {
 }
 
 impl VoteBinding {
-    /// The longest binding signature under a key other than RSA. A [`PinnedKey`] of such a kind must refuse longer ones,
-    /// as nodes of 0.3.0 do, or the members would disagree on a binding.
+    /// The longest signature of a binding if the member's long-term key is not RSA. A [`PinnedKey`] of such a kind must
+    /// refuse longer ones, as nodes of release 0.3.0 do, or the members would disagree on whether a binding is valid.
     pub const SHORT_SIGNATURE_BYTES_MAX: usize = 160;
 
-    /// Binds a vote key with this replica's pinned key.
+    /// Makes the statement that `replica` votes with `vote_key` in `group`, signed with the replica's long-term key.
     #[must_use]
     pub fn sign(group: GroupId, replica: ReplicaId, vote_key: &VoteKey, pinned: &impl MemberKey) -> Self {
         let vote_key = vote_key.public();
@@ -52,7 +52,7 @@ impl VoteBinding {
         Self { group, replica, vote_key, signature }
     }
 
-    /// Binds a vote key with `sign`, a signing function of the pinned key that may fail.
+    /// Like [`Self::sign`], but signs with a function that may fail.
     pub fn try_sign<E>(
         group: GroupId,
         replica: ReplicaId,
@@ -63,7 +63,8 @@ impl VoteBinding {
         Ok(Self { group, replica, vote_key, signature: sign(&preimage(group, replica, vote_key))?.into() })
     }
 
-    /// Does the binding need the frame for long signatures? Of valid bindings, only those under RSA keys do.
+    /// Whether the signature is too long for the mesh's ordinary frame for bindings, which nodes of release 0.3.0 read.
+    /// Of valid bindings, only those signed with RSA keys are.
     pub(crate) const fn is_long(&self) -> bool {
         self.signature.len() > Self::SHORT_SIGNATURE_BYTES_MAX
     }
@@ -109,7 +110,7 @@ fn preimage(group: GroupId, replica: ReplicaId, vote_key: VotePublicKey) -> Vec<
     preimage
 }
 
-/// The signature size of the largest RSA key, of 8192 bits.
+/// The longest signature that a binding may have: that of the largest RSA key, of 8192 bits.
 const SIGNATURE_BYTES_MAX: usize = 1024;
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! The verified vote keys of a group's members.
 //!
-//! A vote key enters by a binding under the member's pinned key. Reads take no lock.
+//! A vote key is accepted with a binding: a statement that the member's pinned key has signed. Reads take no lock.
 //!
 //! A correct replica derives the same vote key for ever, so two bindings prove a replica faulty. It may have given each
 //! member another key, and a proof with its vote must hold at all of them, or correct replicas would refuse each
@@ -20,12 +20,12 @@ use super::pinned::PinnedKey;
 use super::vote_binding::{BindingReject, VoteBinding};
 use crate::stages::Stage;
 
-/// The [`Keyring`] of one replica.
+/// The keys with which one replica verifies the signatures of members and clients: its [`Keyring`].
 pub struct VoteKeys {
     group: GroupId,
     pins: Vec<PinnedKey>,
-    /// The members' long-term keys, if members also sign with them as clients do. Such signatures are verified without
-    /// tables.
+    /// The members' long-term keys, if members also sign requests with them as clients do. Such signatures are verified
+    /// by AWS-LC, never with the precomputed tables for frequent clients.
     pinned_names: Vec<[u8; 32]>,
     votes: ArcSwap<Vec<Option<Arc<Bound>>>>,
     /// Held while `votes` is copied and replaced, so that no concurrent change is lost.
@@ -45,7 +45,7 @@ impl Bound {
     }
 }
 
-/// Why a binding does not enter the keyring.
+/// Why the keyring refuses a member's statement (binding) of its vote key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum BindError {
     /// The group has no such replica.
@@ -54,7 +54,7 @@ pub enum BindError {
     /// The binding does not verify.
     #[error(transparent)]
     Reject(#[from] BindingReject),
-    /// The bound bytes are not a valid Ed25519 key.
+    /// The vote key in the binding is not a valid Ed25519 key.
     #[error("replica {0} binds bytes that are no Ed25519 key")]
     Key(ReplicaId),
     /// The replica has bound another vote key before; no correct replica does that.
@@ -87,7 +87,8 @@ impl VoteKeys {
         self.group
     }
 
-    /// Verifies a binding and accepts it from now on. Repeating a known binding costs nothing.
+    /// Verifies a member's binding, and from then on verifies the member's votes with the key in it. Repeating a known
+    /// binding costs nothing.
     ///
     /// # Errors
     /// See [`BindError`]. The keyring is then unchanged, except that a replica's first conflicting binding is
@@ -122,7 +123,7 @@ impl VoteKeys {
         pinned.is_some_and(|pinned| binding.verify(binding.group, binding.replica, pinned).is_ok())
     }
 
-    /// The binding of this replica, if it is known.
+    /// The signed statement that names this replica's vote key, if it is known. Of two conflicting ones, the first.
     #[must_use]
     pub fn binding(&self, replica: ReplicaId) -> Option<VoteBinding> {
         Some(self.votes.load().get(replica.index())?.as_ref()?.binding.clone())
@@ -140,7 +141,7 @@ impl VoteKeys {
         self.votes.load().iter().flatten().flat_map(|bound| bound.bindings()).count()
     }
 
-    /// Has this replica bound two vote keys?
+    /// Whether this replica has signed bindings for two different vote keys, which proves it faulty.
     pub(crate) fn has_two_vote_keys(&self, replica: ReplicaId) -> bool {
         self.votes.load().get(replica.index()).and_then(Option::as_ref).is_some_and(|bound| bound.conflicting.is_some())
     }

@@ -19,7 +19,8 @@ pub struct LibraryPace {
     written: Mutex<HashMap<Identifier, Written>>,
 }
 
-/// How often one log statement has fired in its current interval.
+/// How often one log statement of a library has fired in the current interval of the rate limit, and when that interval
+/// began.
 #[derive(Debug)]
 struct Written {
     since: Instant,

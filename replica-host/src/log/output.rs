@@ -7,7 +7,7 @@ use std::io::{self, Write};
 use std::sync::{Arc, Condvar, LazyLock, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// Standard error. Each write must be a whole line.
+/// A writer to the standard error that does not block for long if nobody reads it. Each write must be a whole line.
 #[must_use]
 pub fn stderr() -> Box<dyn Write> {
     static OUTPUT: LazyLock<Option<Arc<Output>>> = LazyLock::new(|| Output::start(io::stderr(), WRITE_WAIT_MAX).ok());
@@ -17,7 +17,8 @@ pub fn stderr() -> Box<dyn Write> {
     }
 }
 
-/// Standard output, for a program that shows its progress there. It must be flushed before the process ends.
+/// A writer to the standard output that does not block for long if nobody reads it, for a program that shows its
+/// progress there. It must be flushed before the process ends.
 #[must_use]
 pub fn stdout() -> Box<dyn Write> {
     static OUTPUT: LazyLock<Option<Arc<Output>>> = LazyLock::new(|| Output::start(io::stdout(), WRITE_WAIT_MAX).ok());
@@ -27,7 +28,7 @@ pub fn stdout() -> Box<dyn Write> {
     }
 }
 
-/// Writes to the standard error outside the log.
+/// Writes plain text, not a log event, to the standard error, without blocking for long if nobody reads it.
 pub fn say(text: &str) {
     drop(stderr().write_all(text.as_bytes()));
 }
@@ -73,7 +74,8 @@ impl Output {
                 (std::mem::take(&mut queue.bytes), queue.queued, std::mem::take(&mut queue.lost));
             drop(queue);
             if lost > 0 {
-                // The queue still counts as stalled, so this thread does not wait for itself.
+                // Logging from the log's own thread cannot block here: the queue is still marked as stalled, so the
+                // write does not wait for this thread.
                 tracing::warn!(lost, "lines of the log were dropped, because standard error was not read");
             }
             // Ignore write errors: a reader that has gone is no reason to stop the process.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-/// Lets one line through per interval.
+/// The rate limit of one log message: at most one line in ten seconds, with a count of the suppressed ones.
 #[derive(Debug, Default)]
 pub struct LogPace {
     state: Mutex<State>,
@@ -41,13 +41,13 @@ impl LogPace {
         Self { state: Mutex::new(State { last: None, held_back: 0, subjects: Vec::new() }) }
     }
 
-    /// If a line may be written now, returns how many were held back since the last one.
+    /// Asks whether the line may be logged now. If so, returns how many were suppressed since the last one.
     pub fn due(&self) -> Option<u64> {
         self.due_at(Instant::now())
     }
 
-    /// Like [`Self::due`], but with a separate limit for each `subject`. Strangers must not be able to vary the
-    /// subject.
+    /// Like [`Self::due`], but with a separate limit for each `subject`. Unauthenticated peers must not be able to vary
+    /// the subject, or they could flood the log.
     pub fn due_about(&self, subject: impl Hash) -> Option<u64> {
         let (subject, now) = (BuildHasherDefault::<DefaultHasher>::default().hash_one(subject), Instant::now());
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
@@ -63,8 +63,9 @@ impl LogPace {
         Some(std::mem::take(&mut state.held_back))
     }
 
-    /// Runs `lasting`, and calls `write` to log a state that holds meanwhile. If the line is not due now, it is written
-    /// later, so that the log does not end on an outdated state. It is left out only if `lasting` ends first.
+    /// Runs the future `lasting`, and calls `write` to log a state that holds while it runs, such as "the link is up".
+    /// If the rate limit forbids the line now, it is written later, so that the log does not end on an outdated state.
+    /// It is left out only if `lasting` ends first.
     pub async fn during<T>(&self, lasting: impl Future<Output = T>, write: impl FnOnce(u64)) -> T {
         let writing = async {
             let mut waits = 0;
@@ -98,8 +99,8 @@ impl LogPace {
 
 const INTERVAL: Duration = Duration::from_secs(10);
 
-/// The most subjects that are remembered. Beyond that the oldest is forgotten: a line too many is better than one that
-/// is lost.
+/// The most subjects for which [`LogPace::due_about`] keeps separate limits. Beyond that the oldest is forgotten: a
+/// line too many is better than one that is lost.
 const SUBJECTS_MAX: usize = 32;
 
 #[cfg(test)]

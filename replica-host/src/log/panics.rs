@@ -22,8 +22,8 @@ pub struct Panics {
     pub first_place: Option<String>,
 }
 
-/// Counts every panic from now on, and prints each place only once in ten seconds: whoever has found an input that
-/// panics could otherwise flood the log.
+/// Installs a panic hook that counts every panic, and prints those of one source line only once in ten seconds. Whoever
+/// has found an input that panics could otherwise flood the log.
 pub fn count() {
     HOOKED.call_once(|| {
         set_hook(Box::new(|info| {
@@ -54,7 +54,7 @@ pub fn so_far() -> Option<Panics> {
 
 struct Tally {
     panics: Panics,
-    /// When each place was last printed. The program's source bounds their number.
+    /// When a panic was last printed, by source file and line. The size of the program bounds this map.
     printed: BTreeMap<String, Instant>,
 }
 

@@ -13,25 +13,27 @@ use std::fmt::Write as _;
 #[cfg(feature = "subscriber")]
 pub use self::one_line::OneLine;
 
-/// The text in one line and of bounded length.
+/// Makes untrusted text safe to print: escapes line breaks and invisible characters, and truncates it if it is long.
 #[must_use]
 pub fn printable(text: &str) -> Cow<'_, str> {
     in_one_line(bounded(text))
 }
 
-/// The text in one line, however long.
+/// Escapes line breaks and invisible characters in untrusted text, without limiting its length.
 #[must_use]
 pub fn in_one_line(text: Cow<'_, str>) -> Cow<'_, str> {
     escaped(text, |out, unfit| out.extend(unfit.escape_default()))
 }
 
-/// Text of several lines. Pass each untrusted part through [`in_one_line`] first, or it could forge a line.
+/// Escapes control and invisible characters, but keeps line feeds. Pass each untrusted part of the text through
+/// [`in_one_line`] first, or it could forge a line.
 #[must_use]
 pub fn in_lines(text: &str) -> Cow<'_, str> {
     escaped(text.into(), |out, unfit| if unfit == '\n' { out.push(unfit) } else { out.extend(unfit.escape_default()) })
 }
 
-/// Serialised JSON, or a part of it, with JSON's own escapes. It decodes to the same value.
+/// Escapes the invisible characters in serialised JSON, or a part of it, with JSON's own escapes. The result decodes to
+/// the same value.
 #[must_use]
 pub fn in_json(json: &str) -> Cow<'_, str> {
     escaped(json.into(), |out, unfit| {
@@ -45,7 +47,7 @@ pub fn in_json(json: &str) -> Cow<'_, str> {
     })
 }
 
-/// The text, with `write` in the place of each unfit character.
+/// Copies the text, and lets `write` put an escape in the place of each character that is unsafe to print.
 fn escaped(text: Cow<'_, str>, write: impl Fn(&mut String, char)) -> Cow<'_, str> {
     if !text.contains(is_unfit) {
         return text;

@@ -37,9 +37,11 @@ pub struct MeshAcceptor {
 #[derive(Debug, Default)]
 struct Inner {
     meshes: Mutex<BTreeMap<GroupId, Arc<Shared>>>,
-    /// Permits for connections that have not sent their Hello, per known key. Only those in use are kept.
+    /// For each member's TLS key, the permits that bound its connections which have not sent their Hello yet. Entries
+    /// without such connections are removed.
     places: Mutex<BTreeMap<Spki, Arc<Semaphore>>>,
-    /// Separate from `member_pace`, so that log lines about strangers do not crowd out those about members.
+    /// Rate-limits the warnings about connections with unknown keys. It is separate from `member_pace`, so that they do
+    /// not crowd out those about members.
     stranger_pace: LogPace,
     member_pace: LogPace,
     tally: Tally,
@@ -52,7 +54,8 @@ pub struct MeshAcceptorCounters {
     pub accepted: u64,
     /// Connections with a certificate that no group names.
     pub strangers: u64,
-    /// Connections beyond the limit for one key, or that sent no Hello in time, or sent something else.
+    /// Connections that were closed because too many of the same key awaited their Hello, or because no valid Hello
+    /// came in time.
     pub garbled: u64,
     /// Hellos of another version of the protocol.
     pub versions: u64,
@@ -60,7 +63,7 @@ pub struct MeshAcceptorCounters {
     pub groups: u64,
     /// Hellos of a replica under a certificate that the group's configuration does not name for it.
     pub pins: u64,
-    /// Hellos whose vote key binding was rejected.
+    /// Hellos with an invalid or conflicting statement (binding) of the sender's vote key.
     pub bindings: u64,
     /// Hellos of a replica that is kept out for a while, because it sent garbage.
     pub banned: u64,
@@ -84,7 +87,7 @@ impl MeshAcceptor {
         Self::default()
     }
 
-    /// Takes links for this mesh from now on.
+    /// Begins to accept the connections that peers dial for this mesh's group.
     pub fn open(&self, mesh: &MeshHandle) {
         self.inner.meshes().insert(mesh.group(), Arc::clone(&mesh.shared));
     }
@@ -121,7 +124,7 @@ impl MeshAcceptor {
         }
     }
 
-    /// The outcomes so far.
+    /// How many inbound connections were accepted so far, and how many were refused for each reason.
     #[must_use]
     pub fn counters(&self) -> MeshAcceptorCounters {
         let tally = &self.inner.tally;
@@ -173,7 +176,8 @@ impl Inner {
         known
     }
 
-    /// A permit for a connection that has not sent its Hello yet.
+    /// Takes one of the few permits for connections of `key` that have not sent their Hello yet. `None` if all are in
+    /// use.
     fn place(&self, key: &Spki) -> Option<OwnedSemaphorePermit> {
         let mut places = self.places.lock().unwrap_or_else(PoisonError::into_inner);
         places.retain(|known, semaphore| known == key || semaphore.available_permits() < GREETINGS_PER_KEY_MAX);
@@ -181,7 +185,8 @@ impl Inner {
         Arc::clone(semaphore).try_acquire_owned().ok()
     }
 
-    /// Reads and verifies the Hello. `None` if there will be no link.
+    /// Reads and verifies the Hello, the first frame of an inbound connection. If that fails, sends the reason and
+    /// returns `None`.
     async fn greet(&self, connection: Accepted, key: &Spki) -> Option<(Arc<Shared>, Hello, Reader, Writer)> {
         let peer = connection.peer;
         let (near, far) = tokio::io::split(connection.socket);
@@ -206,7 +211,8 @@ impl Inner {
         }
     }
 
-    /// Why there is no mesh of the group that a Hello names.
+    /// The refusal for a Hello that names a group which this node does not run. If a group here has the same members
+    /// under other settings, the refusal names the difference.
     fn not_served(&self, hello: &Hello) -> GreetingReject {
         let differs = |mesh: &Arc<Shared>| mesh.parameters.difference(&hello.terms, "node");
         match self.meshes().values().find_map(differs) {
@@ -222,7 +228,8 @@ impl Inner {
             GreetingReject::Group(_) | GreetingReject::Settings(..) => &self.tally.groups,
             GreetingReject::Replica(_) | GreetingReject::Pin(_) => &self.tally.pins,
             GreetingReject::Binding(_) => &self.tally.bindings,
-            // Neither counted nor logged: members do not end a group at the same moment.
+            // A dial for a group that has ended here is neither counted nor logged, because members do not end a group
+            // at the same moment.
             GreetingReject::Ended(_) => return,
             GreetingReject::Banned => &self.tally.banned,
         };

@@ -9,10 +9,11 @@ use tokio::sync::watch;
 
 use crate::net::framing::Frame;
 
-/// Control messages about a member. `()` announces nothing and ignores what it receives.
+/// The application's control messages, by which each member tells the others facts about itself outside the consensus.
+/// `()` announces nothing and ignores what it receives.
 pub trait Announcements: Debug + Send + Sync + 'static {
-    /// Our control messages, as frames of a kind from [`crate::net::framing::FIRST_NOTICE`] on. Each link sends those
-    /// that have changed with its next ping.
+    /// This member's current control messages, as frames whose kind is [`crate::net::framing::FIRST_NOTICE`] or higher.
+    /// Each link sends those that have changed with its next ping.
     fn notices(&self, _me: ReplicaId) -> Vec<Bytes> {
         Vec::new()
     }
@@ -31,7 +32,8 @@ pub trait Announcements: Debug + Send + Sync + 'static {
         Ok(None)
     }
 
-    /// A member has dialled again and may run another release now, so its earlier control messages are void.
+    /// Forgets the control messages of a member. Called when the member has dialled again, because it may run another
+    /// release than before.
     fn forget_notices(&self, _from: ReplicaId) {}
 }
 

@@ -36,7 +36,7 @@ pub struct PeerCounters {
     pub frames_in: u64,
     /// Bytes of consensus frames read.
     pub bytes_in: u64,
-    /// Frames dropped for newer ones, or as outdated.
+    /// Outgoing frames that were dropped unsent: because the queue was full, or because the link was down for too long.
     pub dropped: u64,
     /// Bytes that wait to be sent.
     pub queued_bytes: u64,

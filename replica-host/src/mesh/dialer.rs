@@ -20,8 +20,9 @@ use crate::net::framing::{COALESCE_BYTES, FrameError, FrameReader, FrameWriter, 
 use crate::net::restart::needs_restart;
 use crate::tls::ALPN_MESH;
 
-/// After a short-lived link, the next dial waits `redial_min`, but at most this long, even if the peer shows that it is
-/// up. Otherwise the peer could have links made and cut without a pause.
+/// The cap on the minimum pause before redialling after a short-lived link. That pause is `redial_min` or this,
+/// whichever is shorter, and holds even if the peer shows that it is up. Otherwise the peer could have links made and
+/// cut without a pause.
 const REDIAL_DELAY_MAX: Duration = Duration::from_millis(50);
 
 /// Keeps a link to the peer up until the mesh ends.
@@ -70,7 +71,8 @@ async fn redial(shared: &Shared, peer: &PeerState) {
     }
 }
 
-/// Notes the loss of an established link, and warns if such losses suggest that this node runs twice.
+/// Notes that an established outbound link was lost. Warns if such losses suggest that a second process runs with this
+/// node's keys.
 fn on_cut(shared: &Shared, peer: &PeerState) {
     peer.twins().on_cut();
     if let Some(sign) = shared.sign_of_own_twin()
@@ -80,8 +82,9 @@ fn on_cut(shared: &Shared, peer: &PeerState) {
     }
 }
 
-/// Waits before the next attempt, and returns the wait after that. A peer that shows up, even during a failed attempt,
-/// is dialled at once and the back-off is reset: it may be gone again soon, and what it misses must be resent later.
+/// Waits before the next dial, and returns the back-off for the one after. If the peer has dialled us, even during the
+/// failed attempt, the wait ends at once and the back-off is reset: the peer may be gone again soon, and what it misses
+/// must be resent later.
 async fn pause(limits: &MeshLimits, peer: &PeerState, wait: Duration, up: &mut watch::Receiver<u64>) -> Duration {
     let wait_max = if peer.meter.is_heard() { limits.redial_heard_max } else { limits.redial_max };
     let wait = wait.min(wait_max);
@@ -111,7 +114,8 @@ async fn run_once(
     }
     peer.meter.on_connected();
     peer.signal_link_up();
-    // Ignore the signal that our own link has just raised: it is no reason to dial again.
+    // The link-up signal makes this dialer skip its back-off. Ignore the one that our own link has just raised: it is
+    // no reason to dial again.
     up.mark_unchanged();
     if shared.events.send(MeshEvent::Connected(peer.replica)).await.is_err() {
         return (LinkEnd::EventsClosed, None);
@@ -122,8 +126,8 @@ async fn run_once(
             end = read_answers(shared, peer, &mut reader) => end,
         }
     };
-    // Rate-limited, so that a peer that cuts every link cannot fill the log. A link gets both its lines or none, so the
-    // last line is true.
+    // The log lines are rate-limited, so that a peer that cuts every link cannot fill the log. A link's end is logged
+    // only if its start was, so the last line about the peer is true.
     let (replica, mut is_logged) = (peer.replica, false);
     let log = |held_back: u64| {
         is_logged = true;
@@ -163,7 +167,7 @@ async fn dial(
     Ok((reader, writer))
 }
 
-/// The control messages that one connection has sent.
+/// The application's control messages as last sent on one connection, so that only changed ones are sent again.
 #[derive(Default)]
 struct SentControlMessages(Vec<Bytes>);
 
@@ -233,7 +237,7 @@ async fn write_frames<W: AsyncWrite + Unpin>(shared: &Shared, peer: &PeerState, 
     }
 }
 
-/// `first` and the frames queued behind it, until they fill one write.
+/// Returns `first` and as many further frames from the peer's outbox as fill one write.
 fn waiting(peer: &PeerState, first: Bytes) -> Vec<Bytes> {
     let mut bytes = first.len();
     let mut frames = vec![first];
@@ -272,7 +276,7 @@ async fn read_answers<R: AsyncRead + Unpin>(shared: &Shared, peer: &PeerState, r
 }
 
 /// Logs a failed dial, rate-limited so that a peer that is down for hours does not fill the log. The limit is separate
-/// from that of links, so that failures hide no link.
+/// from that for established links, so that failures do not suppress the line about a link that comes up.
 fn log_failure(shared: &Shared, peer: &PeerState, end: &LinkEnd) {
     let (replica, member, address) = (peer.replica, peer.member(), peer.addresses());
     if shared.is_quiescent.load(Ordering::Relaxed) {
@@ -317,7 +321,8 @@ impl LinkEnd {
     fn refusal(&self) -> Option<String> {
         match self {
             Self::Refused(why) => Some(why.clone()),
-            // The peer has proved its key in TLS, and closes the connection of a stranger without giving a reason.
+            // An unanswered Hello counts as a refusal: the peer has proved its key in TLS, and it closes connections
+            // with unknown keys without giving a reason.
             Self::Unanswered => Some(self.to_string()),
             _ => None,
         }

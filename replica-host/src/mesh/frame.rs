@@ -15,7 +15,7 @@ use crate::log::printable::in_one_line;
 use crate::net::framing::{Frame, encode_frame};
 use crate::settings::handshake::HandshakeParameters;
 
-/// The version of the protocol that this crate speaks.
+/// The version number in the mesh's Hello and refusal frames. It is independent of the number in the ALPN name.
 pub const MESH_VERSION: u16 = 1;
 
 /// A frame of the mesh protocol.
@@ -25,21 +25,22 @@ pub enum MeshFrame {
     Hello(Hello),
     /// The acceptor refuses the link.
     Refused(Refusal),
-    /// A message of the consensus core. Sent by the dialer, as are `Binding` and `Ping`.
+    /// A message of the consensus protocol. Sent by the dialer, as are `Binding` and `Ping`.
     Consensus {
-        /// The group whose core the message is for.
+        /// The ordering group that the message is for.
         group: GroupId,
         /// The message, encoded.
         message: Bytes,
     },
-    /// A frontend that the sender serves. Nodes of 0.3.0 send these. They are read and ignored, because the seal of a
-    /// request verifies without a credential.
+    /// The credential of a frontend that the sender serves. Nodes of release 0.3.0 send these. They are read and
+    /// ignored, because a request's signature is verified with the frontend's id alone.
     Introduce {
         /// The group that the frontend submits to.
         group: GroupId,
         credential: Credential,
     },
-    /// A vote key that the sender has accepted. The sender's own is in the Hello.
+    /// Another member's signed statement of its vote key, which the sender has accepted and passes on. The sender's own
+    /// is in the Hello.
     Binding(VoteBinding),
     /// A liveness probe.
     Ping,
@@ -54,16 +55,16 @@ pub struct Hello {
     pub group: GroupId,
     /// The sender's replica number in that group.
     pub replica: ReplicaId,
-    /// The binding of the sender's vote key.
+    /// The sender's signed statement of the key with which it votes.
     pub binding: VoteBinding,
     /// The handshake parameters: the members and settings that the sender assumes.
     pub terms: HandshakeParameters,
 }
 
-/// Why a link is not taken.
+/// The frame in which an acceptor says why it refuses a link.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refusal {
-    /// The version of the acceptor.
+    /// The version of the mesh protocol that the acceptor speaks.
     pub version: u16,
     /// The reason, fit for a log line.
     pub reason: String,
@@ -138,7 +139,7 @@ impl MeshFrame {
     }
 }
 
-/// The frame of a message of the core.
+/// Builds the frame that carries an encoded consensus message of `group`.
 pub(super) fn consensus(group: GroupId, message: &[u8]) -> Bytes {
     encode_frame(CONSENSUS, &[&group.0, message])
 }
@@ -185,8 +186,8 @@ const BINDING: u8 = 5;
 const PING: u8 = 6;
 const PONG: u8 = 7;
 
-/// The frame kind of a binding with an RSA signature. Nodes of 0.3.0 close the link if such a binding comes as
-/// [`BINDING`].
+/// The frame kind for a vote key binding with an RSA signature. It is among the control messages, which a release that
+/// does not know them ignores. Nodes of release 0.3.0 close the link if such a binding comes as [`BINDING`].
 pub(super) const LONG_BINDING: u8 = u8::MAX;
 
 const REASON_BYTES_MAX: usize = 1024;

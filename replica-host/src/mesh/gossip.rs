@@ -1,7 +1,7 @@
 //! Sends a peer the members' vote keys that it has not received on this connection.
 //!
-//! The keyring is the only list. A link remembers what it has sent and sends the difference, at its start and after
-//! each change. So nothing is queued, nothing is lost with a connection, and nothing is sent twice on one.
+//! A link remembers which vote keys it has sent, and sends the others from the keyring at its start and after each
+//! change. So nothing is queued, nothing is lost with a connection, and nothing is sent twice on one.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -23,17 +23,17 @@ pub(super) struct Gossip {
 }
 
 impl Gossip {
-    /// The state of a new connection, on which nothing is sent yet. The replicas in `ends` know each other's bindings
-    /// from the Hellos.
+    /// The state of a new connection, on which no vote key is sent yet. The keys of `ends`, the two replicas that it
+    /// connects, are never sent: they know each other's from the Hellos.
     pub(super) fn new(keyring: Arc<VoteKeys>, ends: [ReplicaId; 2]) -> Self {
         let mut changes = keyring.changes();
         changes.mark_changed();
         Self { keyring, changes, ends, vote_keys: BTreeSet::new() }
     }
 
-    /// Waits until there may be something to send. The first call returns at once. Cancel-safe.
+    /// Waits until the keyring may have a vote key that is not sent yet. The first call returns at once. Cancel-safe.
     pub(super) async fn changed(&mut self) {
-        // The sender lives in `keyring`, so the channel never closes.
+        // This error cannot occur: the channel's sender lives in the keyring, which `self` keeps alive.
         if self.changes.changed().await.is_err() {
             std::future::pending().await
         }

@@ -71,7 +71,7 @@ pub(super) fn verify_hello(shared: &Shared, hello: &Hello, key: &Spki) -> Result
     Ok(shared.keyring.bind(&hello.binding)?)
 }
 
-/// Receives until the link, or the mesh, ends.
+/// Answers a peer's verified Hello, and then receives its frames until the link or the mesh ends.
 pub(super) async fn run_link<R, W>(
     shared: &Shared,
     from: ReplicaId,
@@ -192,7 +192,8 @@ async fn on_frame(shared: &Shared, peer: &Arc<PeerState>, frame: Frame) -> Resul
 async fn on_control_message(shared: &Shared, peer: &PeerState, frame: Frame) -> Result<Next, LinkEnd> {
     let (replica, member) = (peer.replica, peer.member());
     let noted = shared.announcements.on_notice(shared.me, replica, frame);
-    // The link stays, because operators change a setting on one node after another.
+    // A differing setting is logged but does not close the link, because operators change a setting on one node after
+    // another.
     if let Some(difference) = noted.map_err(|error| LinkEnd::Garbage("malformed", error.to_string()))?
         && let Some(held_back) = peer.setting_pace.due()
     {
@@ -202,8 +203,9 @@ async fn on_control_message(shared: &Shared, peer: &PeerState, frame: Frame) -> 
     Ok(Next::Read)
 }
 
-/// Counts and logs a rejected vote key, which need not be the peer's fault: a malicious replica may have sent the peer
-/// another vote key. So the link stays, and a flood only slows down its sender.
+/// Counts and logs a vote key that a peer has passed on and the keyring refuses. That need not be the peer's fault: a
+/// malicious replica may have told it another vote key than us. So the link stays, and a short pause slows down a
+/// flood.
 async fn reject_binding(peer: &PeerState, why: &str) {
     peer.meter.on_reject("binding");
     if let Some(held_back) = peer.gossip_pace.due() {
@@ -221,7 +223,7 @@ enum Next {
 enum LinkEnd {
     /// The connection is closed, broken or silent.
     Lost,
-    /// The peer has dialled again, or a later stage rejected one of its messages.
+    /// The peer has dialled again, or the link was closed because one of its messages failed verification.
     Replaced,
     Stopping,
     /// The peer sent what no correct replica sends. Holds the label for the counter, and the text for the log.

@@ -9,27 +9,28 @@ pub struct MeshLimits {
     pub queue_bytes_max: usize,
     /// Frames that may wait to be sent to one peer.
     pub queue_frames_max: usize,
-    /// Bytes of one peer's messages that may be between its socket and the core; a larger message counts as this many.
+    /// The most bytes of one peer's messages that are received but not yet processed by the replica. A larger message
+    /// counts as this many.
     pub inflight_bytes_max: u32,
-    /// Messages of one peer that may be between its socket and the core.
+    /// The most messages of one peer that are received but not yet processed by the replica.
     pub inflight_frames_max: u32,
     /// The wait before a peer is dialled again, at first.
     pub redial_min: Duration,
     /// The wait before a peer is dialled again, at most.
     pub redial_max: Duration,
-    /// The longest wait before a peer is dialled again while its inbound link is up: the peer runs, so the obstacle is
-    /// about to pass.
+    /// The longest wait before a peer is dialled again while its link to us is up. The peer is running then, so our
+    /// dial will probably succeed soon.
     pub redial_heard_max: Duration,
     /// How long a link must have been up for the back-off to be reset.
     pub steady_after: Duration,
-    /// After a link was down this long, its queued frames are dropped as outdated. The core resends what matters on
-    /// [`super::MeshEvent::Connected`].
+    /// After a link was down this long, its queued frames are dropped as outdated. The consensus resends what matters
+    /// on [`super::MeshEvent::Connected`].
     pub outdated_after: Duration,
     /// How often the dialer asks whether the other side is still there.
     pub ping_interval: Duration,
     /// How long the other side may be silent, and how long a write may stall.
     pub silence_max: Duration,
-    /// How long a peer that sent garbage is kept out.
+    /// How long a peer's connections are refused after it has sent a malformed frame or message.
     pub penalty: Duration,
 }
 
@@ -60,7 +61,8 @@ impl MeshLimits {
         u32::try_from(bytes).unwrap_or(u32::MAX).clamp(bytes_min, self.inflight_bytes_max.max(bytes_min))
     }
 
-    /// Capacity for everything that the peers may have in flight, so that one of them never waits for another.
+    /// The capacity of the mesh's event queue. It holds all messages that the peers may have in flight, so that one
+    /// peer never waits for another.
     pub(super) fn events_max(&self, peers: usize) -> usize {
         (self.inflight_frames_max as usize + LINK_EVENTS_MAX) * peers.max(1)
     }
@@ -71,14 +73,15 @@ impl MeshLimits {
     }
 }
 
-/// Capacity for Connected and Disconnected beside a peer's messages.
+/// The slots of the event queue that each peer gets for its `Connected` and `Disconnected` events, in addition to those
+/// for its messages.
 const LINK_EVENTS_MAX: usize = 64;
 
 /// The throughput of the slowest usable link, from which write timeouts are computed.
 const BYTES_PER_SECOND_MIN: usize = 64 << 10;
 
-/// Connections under one certificate that have not sent their Hello yet: more than the groups that two nodes share, and
-/// too few to crowd out other peers.
+/// The most inbound connections with one TLS key that have not sent their Hello yet: more than the groups that two
+/// nodes share, and too few to crowd out other peers.
 pub(super) const GREETINGS_PER_KEY_MAX: usize = 16;
 
 /// How long the other side has for its Hello.
@@ -87,5 +90,5 @@ pub(super) const HELLO_TIME_MAX: Duration = Duration::from_secs(5);
 /// The pause in reading after a refused vote key or a control message, which slows down a flood of them.
 pub(super) const READ_PAUSE: Duration = Duration::from_millis(1);
 
-/// How long the other side has to take the reason of a refusal.
+/// The timeout for sending a refused dialer the reason of the refusal.
 pub(super) const REFUSAL_TIME_MAX: Duration = Duration::from_secs(1);

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 /// The newest measurements of one outbound link.
 #[derive(Debug, Default)]
 pub(super) struct RoundTrips {
-    /// When the unanswered pings were sent. Pongs come in the order of their pings. An unasked pong, which a slow frame
-    /// causes, shortens some measurements.
+    /// When the unanswered pings were sent. Pongs come in the order of their pings. A peer that is receiving a slow
+    /// frame also sends pongs unasked, which makes some measurements too short.
     unanswered: VecDeque<Instant>,
     measured: VecDeque<Duration>,
 }
@@ -34,7 +34,7 @@ impl RoundTrips {
     }
 }
 
-/// How many measurements are kept: the pings of a minute.
+/// How many round-trip measurements are kept for a link: the pings of one minute.
 const KEPT_MAX: usize = 20;
 
 #[cfg(test)]

@@ -16,13 +16,13 @@ pub(super) struct Twins {
     replacements: Streak,
     /// The addresses that the peer's last two inbound links came from.
     sources: [Option<IpAddr>; 2],
-    /// Losses of our outbound link since the peer last dialled us.
+    /// How often our outbound link to the peer was lost in quick succession, since the peer last dialled us.
     cuts: Streak,
 }
 
 impl Twins {
-    /// Notes a new inbound link. Resets `cuts`, because the peer may have restarted, which explains the links that we
-    /// lost.
+    /// Notes that the peer has dialled us from `source`. Resets the count of our lost outbound links, because the peer
+    /// may have restarted, which would explain them.
     pub(super) fn on_inbound(&mut self, source: IpAddr) {
         self.sources = [self.sources[1], Some(source)];
         self.cuts = Streak::default();
@@ -50,13 +50,13 @@ impl Twins {
     }
 }
 
-/// A message with the evidence and the remedy, if this node seems to run as two processes: `cutting` of its `peers`
-/// keep closing its links. That takes a majority, which faulty peers cannot form.
+/// A message with the evidence and the remedy, if this node seems to run as two processes. `cutting` is how many of its
+/// `peers` keep closing its links. They must be a majority, so that faulty peers cannot raise the warning alone.
 pub(super) fn sign_of_self(cutting: usize, peers: usize) -> Option<String> {
     (2 * cutting > peers).then(|| format!("most members keep closing its links, as they do for a newer one. {REMEDY}"))
 }
 
-/// Events that follow each other closely.
+/// Counts events for as long as each comes within [`STREAK_GAP_MAX`] of the one before.
 #[derive(Debug, Default)]
 struct Streak {
     events: u32,
@@ -79,8 +79,8 @@ impl Streak {
 
 pub(super) const STREAK_MIN: u32 = 6;
 
-/// The longest gap between two events of a streak. Well above the longest wait before a dial, and below the silence
-/// after which a dialer gives up its link.
+/// The longest gap between two replaced or lost links that still count as a series. It is well above the longest wait
+/// before a redial, and below the silence after which a dialer gives up its link.
 pub(super) const STREAK_GAP_MAX: Duration = Duration::from_secs(10);
 
 const REMEDY: &str = "Two processes with one key can vote twice: stop the copy. If there is none, look for a proxy or \

@@ -2,7 +2,8 @@
 
 use tokio::io::{AsyncRead, AsyncWrite};
 
-/// TCP or a Unix socket, with or without TLS. HTTP/2 is compiled anew for each type of stream, so it gets them boxed.
+/// A connection over TCP or a Unix socket, with or without TLS. The HTTP/2 code takes it as a boxed trait object,
+/// because it would otherwise be compiled anew for each type of stream.
 pub trait ByteStream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<IO: AsyncRead + AsyncWrite + Send + Unpin> ByteStream for IO {}

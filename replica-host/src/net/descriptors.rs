@@ -7,8 +7,8 @@ use std::os::fd::{AsFd, AsRawFd as _};
 
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 
-/// Raises the soft limit to the hard limit. Most shells and service managers set 1,024, for programs that predate
-/// `poll`.
+/// Raises the process's soft limit of open files to the hard limit. Most shells and service managers set it to 1,024,
+/// for programs that predate `poll`.
 pub fn raise_limit() {
     let raised = getrlimit(Resource::RLIMIT_NOFILE)
         .and_then(|(soft, hard)| if soft < hard { setrlimit(Resource::RLIMIT_NOFILE, hard, hard) } else { Ok(()) });
@@ -23,7 +23,8 @@ pub fn connections(max: usize) -> usize {
     usize::try_from(limit() / 2).map_or(max, |half| half.min(max))
 }
 
-/// Refuses a connection that took one of the last descriptors. The system always gives the lowest number that is free.
+/// Closes a newly accepted connection if it took one of the last file descriptors, which are reserved for files. The
+/// descriptor's number shows that, because the system always gives the lowest free one.
 ///
 /// # Errors
 /// Accepting failed, or no descriptors are left for connections.
@@ -42,5 +43,6 @@ fn limit() -> u64 {
     getrlimit(Resource::RLIMIT_NOFILE).map_or(u64::MAX, |(soft, _)| soft)
 }
 
-/// Enough to open the next file of a journal, of a checkpoint and of several stores of the application.
+/// How many file descriptors connections may not use. Enough to open the next file of a journal, of a checkpoint and of
+/// several stores of the application.
 const RESERVE: u64 = 128;

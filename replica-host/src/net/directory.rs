@@ -43,7 +43,8 @@ pub trait Members: Clone + Send + Sync + 'static {
     /// The contacts in a configuration; `None` if it names other members.
     fn contacts_in(&self, config: &Self::Config) -> Option<Vec<Contact>>;
 
-    /// The keys that may vouch for other TLS keys of the members, in replica order; empty if there are none.
+    /// The members' long-term keys, in replica order; empty if there are none. A TLS key that such a key has signed
+    /// counts as that member's.
     fn long_term_keys(&self) -> Vec<Spki> {
         Vec::new()
     }
@@ -65,7 +66,7 @@ impl<M: Members> Members for Arc<M> {
     }
 }
 
-/// Says how the members of a group are reached now.
+/// Looks up the current addresses and TLS keys of a group's members.
 pub struct Directory {
     look: Box<dyn Fn() -> Arc<Contacts> + Send + Sync>,
     rewritten: Arc<BTreeMap<String, String>>,
@@ -73,7 +74,8 @@ pub struct Directory {
     pub(crate) ids: MemberIds,
 }
 
-/// The numbers by which operators know the members, in replica order. Without them, log lines have no such field.
+/// The ids by which operators know the members, such as Fabric's consenter ids, in replica order. Log lines show them
+/// in the field `member`, which is absent if there are no ids.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct MemberIds(Vec<u32>);
 
@@ -117,9 +119,9 @@ impl Directory {
         }
     }
 
-    /// Follows the configurations that `in_force` returns, in that order, ignoring those of other groups. While there
-    /// is none, the last answer stays valid, at first that of `group`. An address that is a key of `rewritten` is
-    /// replaced by its value.
+    /// A directory that takes its contacts from the configurations that `in_force` returns, in that order, ignoring
+    /// those of other groups. While there is no configuration, the last contacts stay valid, at first those of `group`.
+    /// An address that is a key of `rewritten` is replaced by its value.
     #[must_use]
     pub fn following<M: Members>(
         group: &M,
@@ -139,7 +141,7 @@ impl Directory {
         Self { rewritten, long_term_keys, ..Self::new(look) }
     }
 
-    /// Applies the address rewriting to a contact from a configuration that is not in force yet.
+    /// Applies this node's address overrides to a contact from a configuration that is not in force yet.
     #[must_use]
     pub fn rewrite_contact(&self, contact: Contact) -> Contact {
         contact.rewritten(&self.rewritten)
@@ -159,7 +161,8 @@ impl Directory {
         addresses.join(" or ")
     }
 
-    /// Is this a key that the member shows when it dials?
+    /// Whether a client that proves `key` counts as this member: `key` is its long-term key, or a TLS client key that a
+    /// configuration names for it.
     #[must_use]
     pub fn is_client_key(&self, member: ReplicaId, key: &Spki) -> bool {
         self.long_term_key(member) == Some(key) || self.names_client_key(member.index(), key)
@@ -169,14 +172,16 @@ impl Directory {
         (self.look)().get(member).is_some_and(|known| known.iter().any(|contact| contact.client_key == *key))
     }
 
-    /// The key whose delegates count as this member.
+    /// The member's long-term key, if it has one. A TLS key that this key has signed (a delegate) counts as the
+    /// member's.
     #[must_use]
     pub fn long_term_key(&self, member: ReplicaId) -> Option<&Spki> {
         self.long_term_keys.get(member.index())
     }
 
-    /// The identity to present when dialling: the delegate of `identity` if its owner is a member whose TLS key no
-    /// configuration names, or else `identity` itself.
+    /// The TLS identity to present when dialling a member. That is `identity` itself, unless this node is a member
+    /// whose TLS key no configuration names. Then it is the delegate: the TLS key that this node's long-term key has
+    /// signed.
     #[must_use]
     pub fn shown<'a>(&self, identity: &'a TlsIdentity) -> &'a TlsIdentity {
         let Some(delegate) = identity.delegate() else { return identity };
@@ -184,7 +189,7 @@ impl Directory {
         if identity.spki().is_ok_and(|key| self.names_client_key(me, &key)) { identity } else { &delegate.identity }
     }
 
-    /// Is this a key that some member shows when it dials?
+    /// Whether a client that proves `key` counts as any member of the group.
     #[must_use]
     pub fn is_client_key_of_any(&self, key: &Spki) -> bool {
         self.long_term_keys.contains(key) || (self.look)().iter().flatten().any(|contact| contact.client_key == *key)
@@ -220,17 +225,17 @@ impl Contact {
         Self { address: rewritten.get(&self.address).cloned().unwrap_or(self.address), ..self }
     }
 
-    /// Connects for one protocol, showing `identity`.
+    /// Connects to this contact's address for one ALPN protocol, presenting `identity`.
     ///
     /// # Errors
-    /// The address does not answer, or another key does.
+    /// The address does not answer, or the server there has another key than the contact names.
     pub async fn dial(&self, identity: &TlsIdentity, protocol: &[u8]) -> Result<TlsStream<TcpStream>, TlsError> {
         let trust = ServerTrust::Pinned(self.server_key.clone());
         tls::dial(&self.address, tls::client_config(Some(identity), protocol, trust)?).await
     }
 
     /// Connects like [`Self::dial`]. If the server has another key than the contact names, dials again and accepts a
-    /// delegate of `long_term_key`.
+    /// TLS key that the member's `long_term_key` has signed (a delegate).
     pub async fn dial_member(
         &self,
         long_term_key: Option<&Spki>,
@@ -240,8 +245,8 @@ impl Contact {
         match (self.dial(identity, protocol).await, long_term_key) {
             (Err(error), Some(owner)) if error.is_other_key() => {
                 let config = tls::client_config_for_delegate(identity, protocol, owner.clone())?;
-                // Report the wrong key only if the delegate was refused too: a broken connection shows nothing about
-                // the key.
+                // If the second handshake is refused too, report the first error, the wrong key. If the second
+                // connection merely breaks, report that: it shows nothing about the key.
                 let is_verdict = |second: &TlsError| matches!(second, TlsError::Protocol(_));
                 tls::dial(&self.address, config)
                     .await
@@ -260,7 +265,7 @@ struct Known<C> {
 
 impl<C> Known<C> {
     /// Recomputes the contacts if the configurations have changed. Any host can trigger a lookup by dialling, so
-    /// unchanged ones are not read again.
+    /// unchanged configurations are not read again.
     fn update(&mut self, configs: Vec<Arc<C>>, group: &impl Members<Config = C>, rewritten: &BTreeMap<String, String>) {
         let is_same = |(left, right): (&Arc<C>, &Arc<C>)| Arc::ptr_eq(left, right);
         if configs.len() == self.configs.len() && configs.iter().zip(&self.configs).all(is_same) {
@@ -274,7 +279,8 @@ impl<C> Known<C> {
     }
 }
 
-/// Merges what different configurations say about one group.
+/// Merges the contacts that several configurations give for one group into a list of distinct contacts for each member,
+/// and applies the address overrides `rewritten`.
 fn contacts_of(configs: impl IntoIterator<Item = Vec<Contact>>, rewritten: &BTreeMap<String, String>) -> Contacts {
     let mut contacts = Contacts::new();
     for members in configs {

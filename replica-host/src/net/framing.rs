@@ -1,5 +1,4 @@
-//! Frames of the private protocols.
-//! `ordering-mesh/2` and `ordering-frontend/1` share them.
+//! The frames of the protocols between nodes, and between frontends and nodes.
 //!
 //! A frame is its length in four bytes (big-endian, counting what follows), one byte that says its kind, and a payload.
 //! Reading is buffered, so that a burst of small frames costs one system call; writing coalesces, so that everything
@@ -20,7 +19,7 @@ use crate::dictionary::UnpackError;
 /// A frame as it was read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Frame {
-    /// What the payload is; each protocol has its own list.
+    /// The type of the frame. Each protocol defines its own kinds.
     pub kind: u8,
     /// Everything after the kind.
     pub payload: Bytes,
@@ -32,7 +31,7 @@ pub enum FrameError {
     /// The connection failed or ended inside a frame.
     #[error(transparent)]
     Io(#[from] io::Error),
-    /// A frame without even a kind.
+    /// The announced length is 0, so the frame lacks even the byte for its kind.
     #[error("a frame of no bytes")]
     Empty,
     /// The announced length is above the bound.
@@ -43,7 +42,7 @@ pub enum FrameError {
         /// The most that this reader accepts.
         bytes_max: usize,
     },
-    /// A [packed](packing) frame cannot be unpacked.
+    /// A frame in which certificates are [replaced by numbers](packing) cannot be restored.
     #[error(transparent)]
     Packed(#[from] UnpackError),
 }
@@ -115,8 +114,8 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             return Ok(Some(frame));
         }
         let whole = self.buffer.split_to(LENGTH_BYTES + length);
-        // A long-lived payload must not pin a larger buffer. A small payload is copied; after a large one, the start of
-        // the next frame is.
+        // A long-lived payload must not keep a larger read buffer alive. So a small payload is copied out. A large one
+        // keeps the buffer, and the bytes after it are copied into a new buffer.
         let payload = if length <= COPY_BYTES_MAX {
             Bytes::copy_from_slice(&whole[LENGTH_BYTES + 1..])
         } else {
@@ -131,8 +130,9 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         Some(u32::from_be_bytes(*length) as usize)
     }
 
-    /// Grows the buffer by doubling, up to the end of the frame, so that copying stays linear and a sender must send
-    /// the bytes that it makes us allocate. Returns the most to read, so that little of the next frame comes along.
+    /// Grows the read buffer by doubling, up to the end of the current frame, so that copying stays linear and a sender
+    /// must send the bytes that it makes us allocate. Returns how many bytes to read at most, so that little of the
+    /// next frame lands in the same buffer.
     fn make_space(&mut self) -> usize {
         let wanted = self.announced().map_or(0, |length| LENGTH_BYTES + length);
         let missing = wanted.saturating_sub(self.buffer.len());
@@ -239,7 +239,8 @@ const LENGTH_BYTES: usize = 4;
 const READ_BYTES: usize = 64 << 10;
 const COPY_BYTES_MAX: usize = 64 << 10;
 
-/// Frames of this kind and all above it are control messages, in either direction.
+/// The lowest frame kind of a control message, in either direction. A receiver ignores a control message whose kind it
+/// does not know.
 pub const FIRST_NOTICE: u8 = 128;
 
 /// Reads a small field as a copy, so that keeping it does not keep the large fields of its frame in memory.
@@ -254,7 +255,7 @@ pub fn small_bytes(reader: &mut Reader, bytes_max: usize) -> Result<Bytes, Codec
     Ok(Bytes::copy_from_slice(&bytes))
 }
 
-/// Longest reason that a refusal carries.
+/// The size limit of the text with which a node explains why it refuses a connection.
 pub const REASON_BYTES_MAX: usize = 1024;
 
 #[cfg(test)]

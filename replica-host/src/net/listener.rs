@@ -7,9 +7,10 @@
 //! fabric-channel/CONTRACT.md#transport.
 //!
 //! Each acceptor has its own bound on open connections, so that clients cannot crowd out other nodes. A classifying
-//! acceptor looks at the certificate before it grants a place, and every acceptor evicts from the peer with the most
-//! connections ([`PlaceLimits`]). Handshakes are bounded in time and in number. When too many run at once, the oldest
-//! is aborted once it has had its fair time, so a peer that connects and stays silent disturbs no other.
+//! acceptor ranks a peer by its certificate before it admits the connection, and every acceptor evicts from the peer
+//! with the most connections ([`PlaceLimits`]). Handshakes are bounded in time and in number. When too many run at
+//! once, an old one is aborted once it has run for a minimum time, so a peer that connects and stays silent disturbs no
+//! other.
 
 mod acceptor;
 mod handshakes;
@@ -48,16 +49,16 @@ pub struct Listener {
     address: SocketAddr,
 }
 
-/// What protects the connections of a listener.
+/// Whether a listener uses TLS.
 #[derive(Clone, Debug)]
 pub enum Security {
     /// No TLS: gRPC in the clear, and no other protocol.
     Plain,
-    /// TLS with this configuration, which names the protocols it is willing to speak.
+    /// TLS with this configuration, which also lists the ALPN protocols that the listener offers.
     Tls(Arc<rustls::ServerConfig>),
 }
 
-/// Bounds of one listener.
+/// The bounds on one listener's TLS handshakes.
 #[derive(Clone, Copy, Debug)]
 pub struct ListenerLimits {
     /// How long a handshake may take; more than [`tls::HANDSHAKE_TIMEOUT`] is of no effect.
@@ -106,13 +107,13 @@ pub struct ListenerCounters {
     pub handshakes_timed_out: u64,
     /// Handshakes evicted by newer ones.
     pub handshakes_displaced: u64,
-    /// Connections of a private protocol without a client certificate.
+    /// Connections of the mesh or frontend protocol that were closed because the client presented no certificate.
     pub without_certificate: u64,
     /// Connections of a protocol that this listener does not serve.
     pub not_served: u64,
-    /// Connections beyond the bound of their acceptor.
+    /// Connections that were refused because their protocol had too many open ones.
     pub overloaded: u64,
-    /// Connections evicted by others.
+    /// Open connections that were closed to make room for new ones.
     pub connections_displaced: u64,
 }
 
@@ -158,7 +159,7 @@ impl ListenerHandle {
         }
     }
 
-    /// The outcomes so far.
+    /// How many connections were accepted so far, and how many failed or were refused for each reason.
     #[must_use]
     pub fn counters(&self) -> ListenerCounters {
         self.shared.tally.counters()

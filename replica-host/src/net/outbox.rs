@@ -34,7 +34,7 @@ struct Queue {
     is_closed: bool,
 }
 
-/// The frame did not fit; it was not taken.
+/// The error for a frame that an [`Outbox`] did not queue, because it is full or closed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("too much waits for this connection")]
 pub struct Full;
@@ -91,8 +91,9 @@ impl Outbox {
         dropped
     }
 
-    /// Does an equal frame wait among the newest `compared_max` of its length? A peer can have the queue filled with
-    /// frames that differ only at their ends, so comparing with all would cost as much as the queue holds.
+    /// Whether a frame equal to `frame` is queued. Compares only the newest `compared_max` frames of the same length: a
+    /// peer can have the queue filled with frames that differ only at their ends, and comparing with all would cost as
+    /// much as the queue holds.
     pub(crate) fn holds(&self, frame: &Bytes, compared_max: usize) -> bool {
         let queue = self.lock();
         let alike = queue.frames.iter().rev().filter(|queued| queued.len() == frame.len());
@@ -150,7 +151,7 @@ impl Outbox {
         queue.frames.is_empty() || (queue.bytes + bytes <= self.bytes_max && queue.frames.len() < self.frames_max)
     }
 
-    /// No code panics while it holds the lock, so a poisoned queue is still whole.
+    /// Locks the queue, ignoring poison. No code panics while it holds the lock, so the queue is always consistent.
     fn lock(&self) -> MutexGuard<'_, Queue> {
         self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -34,7 +34,8 @@ pub(crate) async fn resolve(address: &str) -> io::Result<Vec<SocketAddr>> {
 
 type Lookup = Shared<BoxFuture<'static, Result<Vec<SocketAddr>, Arc<io::Error>>>>;
 
-/// For each name its newest lookup, and the last answer before that.
+/// For each host name, its newest DNS lookup, which may still run, and the addresses that the last successful one
+/// before it found.
 struct Names(Mutex<BTreeMap<String, (Lookup, Vec<SocketAddr>)>>);
 
 impl Names {
@@ -52,7 +53,8 @@ impl Names {
         answer.map_err(|error| io::Error::new(error.kind(), error.to_string()))
     }
 
-    /// Begins a lookup unless one is in progress, so that a name holds at most one thread.
+    /// Returns the running lookup of `name`, or begins one, so that a name occupies at most one thread. Also returns
+    /// the addresses that were found last.
     fn join(&self, name: &str, begin: impl FnOnce() -> Lookup) -> (Lookup, Vec<SocketAddr>) {
         let mut names = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let entry = match names.remove(name) {
@@ -70,7 +72,7 @@ impl Names {
     }
 }
 
-/// How long a caller waits for a new answer if there is an earlier one.
+/// How long a caller waits for a DNS lookup before it uses the addresses of an earlier one, if there are any.
 const STALE_AFTER: Duration = Duration::from_millis(500);
 
 /// A lookup that takes longer than this is logged, because it makes a dial seem unanswered.

@@ -11,9 +11,11 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use super::descriptors;
 use super::resolver::resolve;
 
-/// Listens, and returns the address with its real port. `0.0.0.0` includes IPv6 where the machine has that.
+/// Binds and listens on `address`, and returns the address with its real port. `0.0.0.0` includes IPv6 where the
+/// machine has that.
 pub async fn listen(address: SocketAddr) -> io::Result<(TcpListener, SocketAddr)> {
-    // A process that was just killed keeps its ports until its last thread has ended.
+    // Retry for a while if the port is in use: a process that was just killed keeps its ports until its last thread has
+    // ended.
     for _ in 0..BIND_RETRIES {
         match bind(address) {
             Err(error) if error.kind() == io::ErrorKind::AddrInUse => tokio::time::sleep(BIND_PAUSE).await,

@@ -67,7 +67,7 @@ impl NamedSocket {
     }
 }
 
-/// A warning for each socket of this process that has lost its name and cannot get it back.
+/// A warning for each Unix socket of this process whose file was deleted or replaced, and that cannot be bound again.
 #[must_use]
 pub fn warnings() -> Vec<String> {
     lost().values().cloned().collect()
@@ -94,12 +94,13 @@ impl Name {
     }
 
     async fn look(&mut self) -> Option<UnixListener> {
-        // `tokio::fs` looks on another thread, which matters because the disk may hang.
+        // Check the socket's file with `tokio::fs`, which uses another thread, because the disk may hang.
         if tokio::fs::symlink_metadata(&self.path).await.is_ok_and(|found| id_of(&found) == self.file) {
             lost().remove(&self.path);
             return None;
         }
-        // A missing folder is not made: its permissions may be all that protects the socket.
+        // Bind the socket again, but do not create a missing folder: the folder's permissions may be all that protects
+        // the socket.
         let (bound, path) = (listen(&self.path, self.mode), self.path.display());
         match bound {
             Ok((listener, file)) => {
@@ -160,7 +161,7 @@ fn try_connect(path: &Path) -> io::Result<()> {
     socket.connect(&SockAddr::unix(path)?)
 }
 
-/// Device and inode. No other file gets them while the listener is open.
+/// The device and inode of a socket's file. No other file gets them while the listener is open.
 type FileId = (u64, u64);
 
 fn id_of(file: &Metadata) -> FileId {

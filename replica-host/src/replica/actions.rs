@@ -1,9 +1,9 @@
 //! The rules for a replica's actions that need no I/O, so that simulations can share them.
 //!
-//! A host passes the actions of each step through [`name_open_sessions`] and [`split`], makes the records of each batch
-//! durable, and then performs the rest in order. This crate's host lets votes pass requests on the way to the journal,
-//! and lets execution lag behind the messages. It sends messages with [`Links::send`]. Only [early
-//! proposals](mod_smart::Replica::take_early_proposals) leave at once.
+//! A host passes the actions of each step through [`name_open_sessions`] and [`split`], makes the journal records of
+//! each batch durable, and then performs the other actions in order. This crate's host lets votes overtake client
+//! requests on the way to the journal, and lets execution lag behind the messages. It sends messages with
+//! [`Links::send`]. Only [early proposals](mod_smart::Replica::take_early_proposals) leave at once.
 
 use std::collections::BTreeMap;
 
@@ -65,9 +65,9 @@ impl Peers {
     }
 }
 
-/// Splits actions at the persist barrier. The first batch holds the actions before the first record, which wait for no
-/// record of this step. The second holds all records and then the remaining actions in order. That is stricter than the
-/// barriers require, and one sync covers the step.
+/// Splits the actions of one step at their first `Action::Persist`. The first batch holds the actions before it, which
+/// wait for no record of this step. The second holds all records, and the remaining actions in order, which wait until
+/// all those records are durable. That is stricter than the protocol requires, but one sync covers the step.
 #[must_use]
 pub fn split(actions: Vec<Action>) -> [Option<Batch<Vec<Action>>>; 2] {
     let is_record = |action: &Action| matches!(action, Action::Persist(_));
@@ -85,8 +85,8 @@ pub fn split(actions: Vec<Action>) -> [Option<Batch<Vec<Action>>>; 2] {
     [free, held]
 }
 
-/// Splits actions into batches at persist barriers like [`split`], and also gives clients' requests, with their
-/// answers, batches of their own.
+/// Splits actions into batches for the journal like [`split`]. Clients' requests and their answers also get batches of
+/// their own, so that votes can overtake them.
 #[must_use]
 pub fn batches(actions: Vec<Action>) -> Vec<Batch<Vec<Action>>> {
     let (mut batches, mut run, mut actions) = (Vec::new(), Vec::new(), actions.into_iter().peekable());
@@ -110,7 +110,8 @@ pub fn batches(actions: Vec<Action>) -> Vec<Batch<Vec<Action>>> {
     batches
 }
 
-/// Most bytes of bodies in a batch of several requests, which reach the journal together.
+/// The most bytes of client requests that are joined into one batch for the journal. A larger request has a batch to
+/// itself.
 const RUN_BYTES_MAX: usize = 256 << 10;
 
 /// Journal records that are held back until a later action needs a write anyway.
@@ -144,16 +145,16 @@ impl Deferred {
     }
 }
 
-/// The record of the last decision, while no action has followed it.
+/// Holds back the journal record of the last decision until another action follows it.
 ///
-/// Nothing waits for that record, so it needs no sync of its own. It is written with the next actions, which are a
-/// STATUS at the latest. A crash before that is like one before a slow sync.
+/// Nothing waits for that record, so it needs no sync of its own. It is written with the next actions, at the latest
+/// with the periodic STATUS message. A crash before that is like one before a slow sync.
 #[derive(Debug, Default)]
 pub struct LastDecision(Option<Action>);
 
 impl LastDecision {
-    /// Returns the held-back record followed by the step's actions. If the last action is a decision record and the
-    /// only record among them, holds that one back instead.
+    /// Returns the actions to perform now: any decision record that was held back, followed by `actions`. If their last
+    /// action is a decision record, and their only record, holds that one back instead.
     #[must_use]
     pub fn defer(&mut self, mut actions: Vec<Action>) -> Vec<Action> {
         if actions.is_empty() {
@@ -173,7 +174,8 @@ impl LastDecision {
     }
 }
 
-/// Records that nothing waits for, where no client waits for [`Answer::Held`]: new requests, and the last decision.
+/// Holds back the journal records of new requests and of the last decision, for applications whose clients do not wait
+/// for the acknowledgement [`Answer::Held`].
 ///
 /// These records are written, in their order, before the next action other than a delivery, which is a vote as a rule.
 /// So requests cost no syncs of their own. A crash before that is like one before a slow sync, which a delivery does
@@ -196,8 +198,9 @@ impl Unacknowledged {
         let (mut due, mut actions) = (Vec::new(), actions.into_iter().peekable());
         while let Some(action) = actions.next() {
             match &action {
-                // Only a body that an acknowledgement follows may wait. Any other is written for a batch, or again
-                // before a truncation.
+                // A request's record may be held back only if its acknowledgement follows it. Any other request is
+                // written because a proposed batch needs it, or written again before the journal is truncated, and must
+                // not wait.
                 Action::Persist(Record::Body(request)) if actions.peek().is_some_and(is_acknowledgement) => {
                     self.bytes += request.bytes().len();
                     self.records.push(action);
@@ -223,12 +226,12 @@ impl Unacknowledged {
     }
 }
 
-/// The most bytes of requests that are held back. Beyond that they are written at once, so that the vote for them has
-/// less to wait for.
+/// The most bytes of unacknowledged requests that are kept from the journal until the next vote. Beyond that they are
+/// written at once, so that the vote for them has less to wait for.
 const UNACKNOWLEDGED_BYTES_MAX: usize = 1 << 20;
 
-/// Whether the action concerns the application's state or its checkpoints. These keep their order among themselves, and
-/// no other action waits for them.
+/// Whether the action concerns the application's state or its checkpoints, and so goes to the executor. Such actions
+/// keep their order among themselves, and no other action waits for them.
 #[must_use]
 pub const fn is_execution(action: &Action) -> bool {
     match action {
@@ -260,9 +263,9 @@ pub fn accepted_in(action: &Action) -> Option<InstanceId> {
     }
 }
 
-/// Prepends an answer that names an open session number for each client that is told that its session has
-/// ended. The client cannot derive the number from its clock: it may have been evicted, and other clients may have
-/// started with greater numbers.
+/// For each client that `actions` tell that its session has ended, prepends an answer with the lowest session number
+/// that the client may use next. The client cannot derive the number from its clock: it may have been evicted, and
+/// other clients may have started with greater numbers.
 pub fn name_open_sessions(lowest: impl Fn(Client) -> SessionId, actions: &mut Vec<Action>) {
     let ended: BTreeMap<Client, _> = (actions.iter())
         .filter_map(|action| match action {

@@ -20,9 +20,9 @@ use crate::work_pool::blocking::spawn_blocking;
 pub(crate) struct Checkpointing<F> {
     checkpoints: Arc<CheckpointStore>,
     truncator: Truncator,
-    /// Held while an own checkpoint is being saved.
+    /// A lock that is held while a checkpoint that this replica took itself is being saved.
     saving: Arc<tokio::sync::Mutex<()>>,
-    /// Tells the replica when a state is durable.
+    /// The replica's queue for its own events, through which it learns that a state is durable.
     own: mpsc::Sender<Event>,
     faults: Faults<F>,
 }
@@ -35,7 +35,8 @@ pub(super) struct PendingCheckpoint<F> {
 }
 
 impl<F> PendingCheckpoint<F> {
-    /// Takes a snapshot of the application now, in its place in the order.
+    /// Takes a snapshot of the application, which must have executed exactly the decisions up to `instance`, and begins
+    /// its flush.
     pub(super) fn now(instance: InstanceId, sessions: Bytes, application: &impl Application<Fault = F>) -> Self {
         let snapshot = application.shared_snapshot().unwrap_or_else(|| application.snapshot().into());
         let checkpoint = SharedCheckpoint { instance, sessions, application: snapshot };
@@ -61,7 +62,8 @@ impl<F: From<HostFault> + Send + 'static> Checkpointing<F> {
         self.saving.try_lock().is_ok()
     }
 
-    /// Makes a checkpoint of our own durable, once the application has flushed what came before it.
+    /// Saves a checkpoint that this replica took, in the background, once the application has flushed its own storage.
+    /// Does nothing while another checkpoint is being saved.
     pub(super) fn save(&self, pending: PendingCheckpoint<F>) {
         let Ok(saving) = Arc::clone(&self.saving).try_lock_owned() else { return };
         let (store, own, faults) = (Arc::clone(&self.checkpoints), self.own.clone(), self.faults.clone());
@@ -70,15 +72,15 @@ impl<F: From<HostFault> + Send + 'static> Checkpointing<F> {
             let instance = checkpoint.instance;
             let flushed = tokio::select! {
                 flushed = flushed => flushed,
-                // The replica has ended. Without this checkpoint, recovery starts from the one before.
+                // The replica has ended, so give up this checkpoint. Recovery then starts from the one before.
                 () = own.closed() => return,
             };
             if let Err(fault) = flushed {
                 return faults.report(fault);
             }
             let save = move || match store.save_shared(&checkpoint) {
-                // A state that is too large is no fault: every member and every replay would reach it, and only a
-                // running group can shrink it.
+                // A state that is too large to save does not stop the replica. Every member and every replay would
+                // reach the same state, and only a running group can shrink it.
                 Err(error @ CheckpointError::TooLarge { .. }) => {
                     tracing::error!(%instance, "a checkpoint was left out, so the journal grows: {error}");
                     Ok(None)
@@ -93,7 +95,7 @@ impl<F: From<HostFault> + Send + 'static> Checkpointing<F> {
         });
     }
 
-    /// Stores a certificate beside its state.
+    /// Stores the quorum's certificate of a stable checkpoint, in the background.
     pub(crate) fn keep_stable(&self, stable: StableCheckpoint) {
         let (store, faults) = (Arc::clone(&self.checkpoints), self.faults.clone());
         tokio::spawn(async move {
@@ -104,7 +106,8 @@ impl<F: From<HostFault> + Send + 'static> Checkpointing<F> {
         });
     }
 
-    /// Deletes the journal's segments before the mark of the checkpoint after instance `mark`.
+    /// Deletes, in the background, the journal segments before the `Record::Mark` of the checkpoint after instance
+    /// `mark`.
     pub(crate) fn truncate(&self, mark: InstanceId) {
         let (truncator, faults) = (self.truncator.clone(), self.faults.clone());
         tokio::spawn(async move {
@@ -114,7 +117,8 @@ impl<F: From<HostFault> + Send + 'static> Checkpointing<F> {
         });
     }
 
-    /// Tells the replica which chunks of a transferred state are here already.
+    /// Looks for the chunks of a state transfer in the local checkpoints, in the background, and gives the replica
+    /// those that it need not fetch.
     pub(crate) fn find_chunks(&self, instance: InstanceId, digests: BTreeSet<Digest>) {
         let (store, own, faults) = (Arc::clone(&self.checkpoints), self.own.clone(), self.faults.clone());
         self.faults.spawn_vital("state transfer", async move {
@@ -128,8 +132,9 @@ impl<F: From<HostFault> + Send + 'static> Checkpointing<F> {
         });
     }
 
-    /// Restores the application from a transferred state, at this point of the order. The replica delivers nothing
-    /// until it learns that the state is durable. [`crate::checkpoint`] describes what a power loss leaves behind.
+    /// Restores the application from a transferred state at once, and saves that state in the background. The replica
+    /// delivers nothing until it learns that the state is durable. [`crate::checkpoint`] describes what a power loss
+    /// leaves behind.
     ///
     /// # Errors
     /// The application cannot continue from the state, although a quorum signed it: the state is invalid, or the
@@ -155,8 +160,9 @@ impl<F: From<HostFault> + Send + 'static> Checkpointing<F> {
     }
 }
 
-/// Restores the application from `pieces`, and returns the snapshot to save. If the application cuts by piece, that is
-/// its own snapshot: only the application knows where its pieces begin.
+/// Restores the application from the transferred buffers `pieces`, and returns the snapshot to save. Under
+/// [`Chunking::ByPiece`] that is the application's own new snapshot, because only the application knows the borders by
+/// which the quorum has cut the state into chunks.
 fn restore<A: Application>(application: &mut A, pieces: Vec<Bytes>) -> Result<Snapshot, A::Fault> {
     let received = match application.restore_pieces(&pieces) {
         Some(restored) => restored.map(|()| Snapshot { pieces, chunking: Chunking::Fixed })?,

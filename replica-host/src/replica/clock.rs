@@ -13,11 +13,12 @@ use mod_smart::Time;
 
 use crate::work_pool::WorkPool;
 
-/// Nanoseconds since the start, without the discounted delays.
+/// A replica's clock. It counts the time since its start, without slow disk commits and with overload counted only in
+/// part.
 #[derive(Clone, Debug)]
 pub struct Clock {
     reading: Arc<Mutex<Reading>>,
-    /// The pools that verify the messages of clients and members.
+    /// The thread pools that verify the messages of clients and members. The clock runs slowly while one is overloaded.
     pools: Vec<WorkPool>,
 }
 
@@ -26,16 +27,16 @@ pub struct Clock {
 struct Reading {
     read_at: Instant,
     elapsed: Duration,
-    /// How long the pools had been overloaded in total.
+    /// The total time for which the verification pools had been overloaded at the last reading.
     late: Duration,
-    /// The start of the running commit.
+    /// When the journal commit that is in progress began, if there is one.
     commit: Option<Instant>,
 }
 
 impl Reading {
     fn advance(&mut self, late: Duration) -> Duration {
         let now = Instant::now();
-        // The clock pauses once a commit has taken longer than usual.
+        // Time counts only up to `COMMIT_USUAL` after the start of a journal commit that is still in progress.
         let until = self.commit.map_or(now, |begun| now.min(begun + COMMIT_USUAL));
         let passed = until.saturating_duration_since(self.read_at);
         let discounted = late.saturating_sub(self.late).min(passed) / OVERLOAD_SLOWDOWN * (OVERLOAD_SLOWDOWN - 1);
@@ -50,7 +51,7 @@ impl Reading {
 }
 
 impl Clock {
-    /// Starts at zero, without pools that slow it.
+    /// A clock that starts at zero, and that no overloaded pool slows down.
     #[must_use]
     pub fn start() -> Self {
         let reading = Reading { read_at: Instant::now(), elapsed: Duration::ZERO, late: Duration::ZERO, commit: None };
@@ -69,7 +70,8 @@ impl Clock {
         Time(u64::try_from(self.read().1.as_nanos()).unwrap_or(u64::MAX))
     }
 
-    /// The real time at which to check whether this clock has reached `time`. A paused clock is polled.
+    /// The real time at which to check whether this clock has reached `time`. While the clock is paused, that is at
+    /// least one polling interval away.
     #[must_use]
     pub fn instant(&self, time: Time) -> tokio::time::Instant {
         let (reading, elapsed) = self.read();
@@ -102,7 +104,7 @@ impl Clock {
     }
 }
 
-/// The clock pauses when a commit takes longer than this.
+/// The replica's clock pauses while a journal commit takes longer than this.
 const COMMIT_USUAL: Duration = Duration::from_millis(50);
 
 /// The factor by which overload slows the clock. An attacker that overloads a node can prolong the time until a dead

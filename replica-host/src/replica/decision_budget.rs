@@ -1,4 +1,4 @@
-//! Bounds how much of the decision log another member is sent.
+//! Bounds how many past decisions this replica reads from its journal for a member that catches up.
 
 use std::ops::DerefMut;
 use std::time::Duration;
@@ -10,20 +10,21 @@ use mod_smart::{InstanceId, Message, Time};
 
 use crate::journal::{JournalError, JournalReader};
 
-/// The bounds that apply to each member's [`Allowance`]. A member that gets less than it lacks asks again.
+/// The limits on the past decisions that are sent to one member, whose [`Allowance`] tracks what it has used. A member
+/// that gets less than it lacks asks again.
 #[derive(Clone, Copy, Debug)]
 pub struct DecisionBudget {
-    /// The period after which an allowance is renewed.
+    /// The period after which a member's byte quota is renewed.
     pub interval: Duration,
-    /// Bytes in one period, unless a single decision is larger.
+    /// The most bytes of decisions that a member gets in one period, unless a single decision is larger.
     pub interval_bytes_max: usize,
-    /// Bytes in one message, unless a single decision is larger.
+    /// The most bytes of decisions in one message, unless a single decision is larger.
     pub message_bytes_max: usize,
-    /// Decisions in one message.
+    /// The most decisions in one message.
     pub message_decisions_max: usize,
 }
 
-/// The part of an allowance that is reserved for one message while the journal is read.
+/// The part of a member's byte quota that is reserved for one message of decisions while the journal is read.
 #[derive(Debug)]
 pub struct Reservation {
     bytes: usize,
@@ -42,7 +43,8 @@ impl DecisionBudget {
         }
     }
 
-    /// Reserves quota for one message. Returns `None` if the allowance of this period is used up.
+    /// Reserves bytes for one message from a member's quota, `allowance`. Returns `None` if the quota of this period is
+    /// used up.
     pub fn reserve(&self, allowance: &mut Allowance, now: Time) -> Option<Reservation> {
         let bytes = allowance.reserve(now, self.interval, self.interval_bytes_max, self.message_bytes_max)?;
         Some(Reservation { bytes, decisions_max: self.message_decisions_max })
@@ -50,8 +52,9 @@ impl DecisionBudget {
 }
 
 impl Reservation {
-    /// Reads decisions from `from` on and charges their real size. Returns the message with its encoding, or `None` if
-    /// the journal has no such decisions. `allowance` is called after the read, so it may take a lock.
+    /// Reads decisions from instance `from` on, and charges their real size to the member's quota instead of the
+    /// reserved one. Returns the message with its encoding, or `None` if the journal has no such decisions. `allowance`
+    /// is called after the read, so it may take a lock.
     ///
     /// # Errors
     /// The journal cannot be read, or no longer holds `from`. The whole reservation stays charged.

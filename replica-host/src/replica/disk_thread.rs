@@ -32,9 +32,9 @@ use crate::stages::Stage;
 /// Journal records, with the actions that must wait until they are durable.
 #[derive(Clone, Debug)]
 pub struct Batch<T> {
-    /// The records in journal order. A batch without any only keeps its position among the others.
+    /// The records to append, in order. A batch without records only waits for its turn among the other batches.
     pub records: Vec<Record>,
-    /// Released once these records and all earlier ones are durable.
+    /// The actions that the disk thread passes on once `records` and all earlier records are durable.
     pub then: T,
 }
 
@@ -94,8 +94,9 @@ pub struct DiskFigures {
 }
 
 impl DiskThread {
-    /// Starts the thread on a journal. At most `queue_max` batches wait for it. It releases them to `durable`, and
-    /// takes no further batch while that is full. `clock` pauses during a slow commit.
+    /// Starts the thread that writes `journal`, and returns it with its input queue of at most `queue_max` batches.
+    /// Once a batch's records are durable, the thread sends the batch's actions to `durable`, and it takes no further
+    /// batch while that queue is full. `clock` pauses during a slow commit.
     pub fn start<T: Send + 'static>(
         journal: Journal,
         queue_max: usize,
@@ -124,9 +125,9 @@ impl DiskThread {
         let run = move || {
             let timer = Builder::new_current_thread().enable_time().build().map_err(DiskFault::Start);
             let ended = timer.and_then(|timer| worker.run(&timer).map_err(DiskFault::Journal));
-            // The queues close first, so that the receiver of the reason finds them closed.
+            // Close the thread's queues before reporting its end, so that whoever learns of the end finds them closed.
             drop((worker, running));
-            // The receiver may be gone, which is no error.
+            // Nobody may be waiting for the thread's result any more, which is no error.
             reason.send(ended).unwrap_or_default();
         };
         std::thread::Builder::new().name("journal".to_owned()).spawn(run).map_err(DiskFault::Start)?;
@@ -209,11 +210,12 @@ struct Worker<T> {
 }
 
 impl<T> Worker<T> {
-    /// Commits batches until the queues close or the disk fails. `timer` provides the timeouts.
+    /// Commits batches until the queues close or the disk fails. `timer` is a runtime that only provides timeouts to
+    /// this blocking thread.
     fn run(&mut self, timer: &Runtime) -> Result<(), JournalError> {
         self.serve(timer)?;
-        // Check the files a last time. The descriptors are about to close, so pass a time at which any pause between
-        // restorations is over.
+        // Check the journal's files a last time, because a deleted segment cannot be restored once its descriptor is
+        // closed. Pass a future time, so that the pause after a failed restoration does not prevent this attempt.
         self.journal.watch_files(Instant::now().into_std() + RESTORE_PAUSE_MAX)
     }
 
@@ -253,8 +255,8 @@ impl<T> Worker<T> {
         }
     }
 
-    /// Collects the batches of the next commit; `None` if the output is closed. While only requests are queued, waits
-    /// briefly for more. Batches that need no commit are released meanwhile.
+    /// Collects the batches of the next commit; `None` if the output is closed. While only client requests are queued,
+    /// waits briefly for more records. Batches without records that reach the front are passed on meanwhile.
     fn gather(&mut self, timer: &Runtime) -> Option<Vec<Batch<T>>> {
         let until = Instant::now() + BODIES_WAIT_MAX;
         loop {
@@ -273,7 +275,7 @@ impl<T> Worker<T> {
                 return Some(self.queue.take_commit());
             }
             let waits = self.queue.size().0 > 0 && self.queue.can_wait() && Instant::now() < until;
-            // The wait is bounded, because no further batch may ever come.
+            // Wait for a further batch only until the deadline, because none may ever come.
             match waits.then(|| timer.block_on(async { timeout_at(until, self.input.recv()).await })) {
                 Some(Ok(Some(batch))) => self.queue.push(batch),
                 _ => return Some(self.queue.take_commit()),

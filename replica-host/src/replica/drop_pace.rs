@@ -1,4 +1,4 @@
-//! Bounds how often dropped messages are logged.
+//! Rate-limits the log lines about messages that the consensus drops.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -6,13 +6,14 @@ use std::time::Duration;
 use mod_smart::allowance::Allowance;
 use mod_smart::{Dropped, Time};
 
-/// Allows one log line per interval for each sender, kind and reason, so that frequent drops cannot hide a rare one.
-/// Senders are members of the group, which bounds the table.
+/// Allows one log line per interval for each sender, kind and reason of a dropped message, so that frequent drops
+/// cannot hide a rare one. Senders are members of the group, which bounds the size of this map.
 #[derive(Debug, Default)]
 pub(super) struct DropPace(BTreeMap<Dropped, (Allowance, u64)>);
 
 impl DropPace {
-    /// Counts a drop. If it is to be logged, returns how many equal ones there have been, including this one.
+    /// Counts a dropped message. If it is to be logged, returns how many with the same sender, kind and reason there
+    /// have been, including this one.
     pub(super) fn note(&mut self, now: Time, dropped: Dropped) -> Option<u64> {
         let (lines, total) = self.0.entry(dropped).or_default();
         *total += 1;

@@ -41,7 +41,8 @@ pub(super) struct Performer {
     pub observer: Observer,
     pub timeliness: Timeliness,
     pub own_requests: OwnRequests,
-    /// How many requests this replica has submitted in the place of their clients.
+    /// How many acknowledged requests this replica has submitted again in its own name, because their clients' sessions
+    /// had ended.
     pub taken_over: u64,
 }
 
@@ -52,11 +53,12 @@ pub(super) struct Inputs {
     pub requests: mpsc::Receiver<Vec<Bytes>>,
     /// Acknowledged requests whose sessions ended before they were ordered.
     pub orphans: mpsc::Receiver<Sealed<Request>>,
-    /// Request bodies that the host wants ordered.
+    /// Request bodies that the replica's owner wants ordered, from the queue given to `ReplicaBuilder::submitting`.
     pub bodies: mpsc::Receiver<Bytes>,
 }
 
-/// The interval at which own requests are submitted again while the local replica does not hold them.
+/// How often the requests that this replica submits in its own name are passed to its consensus again, until that
+/// acknowledges them.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Performer {
@@ -78,7 +80,8 @@ impl Performer {
                 Some(bodies) = inputs.requests.recv() => self.request(bodies),
                 Some(orphan) = inputs.orphans.recv(), if self.own_requests.has_room() => self.take_over(orphan),
                 Some(body) = inputs.bodies.recv() => self.request(vec![body]),
-                // Retry only at the local replica: once it holds a request, it offers it to the others.
+                // Pass unacknowledged own requests only to the local replica again. Once it has stored a request, it
+                // offers it to the other members itself.
                 _ = retries.tick() => {
                     for request in self.own_requests.not_held() {
                         self.loop_back(Event::Request(request));
@@ -104,8 +107,8 @@ impl Performer {
         match action {
             Action::Sign(to, statement) => self.send(to, statement.sign(self.group(), self.me, &*self.vote_key)),
             Action::Send(to, message) => {
-                // Wake the executor on each STATUS: one follows every new link, and the application may be waiting for
-                // a link.
+                // Wake the executor on each STATUS message, so that it reads the application's deadline again. A STATUS
+                // follows every new link, and the application may be waiting for a link.
                 if matches!(message, Message::Status(_)) {
                     self.jobs.wake();
                 }
@@ -136,7 +139,8 @@ impl Performer {
         self.submit(requests);
     }
 
-    /// Resubmits a request that was acknowledged, and whose session ended before it was ordered.
+    /// Submits a client's request again in this replica's name. The request was acknowledged, but the client's session
+    /// ended before it was ordered.
     fn take_over(&mut self, orphan: Sealed<Request>) {
         self.taken_over += 1;
         if self.taken_over.is_power_of_two() {
@@ -150,7 +154,8 @@ impl Performer {
         self.submit(requests);
     }
 
-    /// Replaces this replica's own client session, which the group has ended.
+    /// Begins a new session for the requests that this replica submits in its own name, after the group has ended the
+    /// previous session.
     fn begin_session(&mut self) {
         tracing::info!("the group has ended this node's own session as a client; a new one begins");
         let requests = self.own_requests.begin_session(session_of_now(), self.group(), &*self.vote_key);

@@ -37,7 +37,8 @@ pub(super) struct Inbound<F> {
     pub faults: Faults<F>,
 }
 
-/// One member's share of the pool, and of the room for messages that came early.
+/// One member's share of the verification pool, and its byte quota for messages that must wait until this replica
+/// reaches a later state.
 struct Share {
     work: ClientWork,
     waiting: WaitingRoom,
@@ -47,8 +48,9 @@ struct Share {
 type Opened = (Sealed<Message>, Result<(), Rejection>);
 
 impl<F: From<HostFault> + Send + 'static> Inbound<F> {
-    /// Handles the mesh's events until it closes. This never waits for the pool: a peer is blocked once it has used up
-    /// its share of the mesh's credit.
+    /// Handles the mesh's events until the mesh closes, and passes each member's messages to a task for that member.
+    /// This never waits for the verification pool: the mesh itself stops reading from a member that has too many
+    /// unprocessed messages.
     pub(super) async fn run(self: Arc<Self>, mut events: mpsc::Receiver<MeshEvent>) {
         let mut lines: BTreeMap<ReplicaId, mpsc::UnboundedSender<(Bytes, Credit)>> = BTreeMap::new();
         while let Some(event) = events.recv().await {
@@ -72,14 +74,16 @@ impl<F: From<HostFault> + Send + 'static> Inbound<F> {
         }
     }
 
-    /// Receives one member's messages, whose number its credit bounds. Short ones are checked in this task, so a flood
-    /// of them takes only one of the runtime's threads. A message that has to wait goes on in a task of its own.
+    /// Receives one member's messages, whose number the mesh's flow control bounds. Short ones are checked in this
+    /// task, so a flood of them takes only one of the runtime's threads. A message that has to wait goes on in a task
+    /// of its own.
     async fn receive_from(self: Arc<Self>, from: ReplicaId, mut frames: mpsc::UnboundedReceiver<(Bytes, Credit)>) {
         let key = self.mesh.key_of(from).unwrap_or_else(|| Spki::from_der(Bytes::new()));
         let share = Arc::new(Share { work: self.pool.client(key), waiting: WaitingRoom::default() });
         while let Some((message, credit)) = frames.recv().await {
             let receiving = Arc::clone(&self).receive(from, message, Arc::clone(&share), credit);
-            // A panic must not make the replica deaf to this member.
+            // Catch a panic in the handling of one message. It would end this task, and the replica would hear nothing
+            // more from this member.
             let mut receiving = Box::pin(AssertUnwindSafe(receiving).catch_unwind().map(drop));
             if futures::poll!(&mut receiving).is_pending() {
                 tokio::spawn(Stage::Intake.follow(receiving));
@@ -87,12 +91,15 @@ impl<F: From<HostFault> + Send + 'static> Inbound<F> {
         }
     }
 
-    /// `credit` is held until the replica has the message, or the message moves to the sender's [`WaitingRoom`].
+    /// Verifies one message of a member, and passes it to the replica or reports the sender. `credit`, the message's
+    /// share of the sender's flow-control quota, is held until the replica has the message, or the message moves to the
+    /// sender's [`WaitingRoom`].
     async fn receive(self: Arc<Self>, from: ReplicaId, message: Bytes, share: Arc<Share>, credit: Credit) {
         let (bytes, knew_all, this) = (message.len(), self.mesh.keyring().knows_all(), Arc::clone(&self));
         let check = move || Stage::Decode.within(|| this.open(message, from));
         let opened = if self.mesh.keyring().has_two_vote_keys(from) {
-            // Skip the check: the sender is reported below, as is one whose second vote key turns up during the check.
+            // A member with two vote keys is faulty, so its message is not verified. It is reported below, as is a
+            // member whose second vote key turns up during the verification.
             None
         } else if bytes <= CHECKED_AT_ONCE_BYTES_MAX {
             Some(check())
@@ -104,8 +111,8 @@ impl<F: From<HostFault> + Send + 'static> Inbound<F> {
             Ok(false) => return,
             Err(error) => return self.faults.report(HostFault::Journal(JournalError::Disk(error)).into()),
         }
-        // Drop the messages of a member with two vote keys. Any signature verifies for such a member, and the first
-        // release would refuse our proofs with such a vote in them.
+        // Drop the messages of a member with two vote keys. Any signature verifies for such a member, and release 0.1.0
+        // would refuse our proofs with such a vote in them.
         if self.mesh.keyring().has_two_vote_keys(from) {
             return self.misbehaviour.note(from, "two vote keys");
         }
@@ -120,7 +127,8 @@ impl<F: From<HostFault> + Send + 'static> Inbound<F> {
                 drop(self.inbox.send(Event::Message(message)).await);
             }
             Some(Ok((message, Err(Rejection::Early(is_reached))))) => {
-                // Return the credit before waiting: reaching the awaited state may need other messages of this peer.
+                // The requests depend on a state that this replica has not reached. Return the sender's flow-control
+                // credit before waiting, because reaching that state may need further messages of this sender.
                 drop(credit);
                 if let Some(_place) = share.waiting.enter(bytes)
                     && is_reached.await
@@ -139,7 +147,8 @@ impl<F: From<HostFault> + Send + 'static> Inbound<F> {
                 tracing::debug!(replica = %from, "a message may hold votes of a member whose key is not known yet");
             }
             Some(Err(reject)) => self.misbehaviour.note(from, &format!("message with a {reject}")),
-            // The check has panicked, which the pool has logged. Our own bug proves nothing against the sender.
+            // No result means that the verification panicked, which the pool has logged. Our own bug proves nothing
+            // against the sender.
             None => {}
         }
     }
@@ -156,8 +165,8 @@ impl<F: From<HostFault> + Send + 'static> Inbound<F> {
         (message, verdict)
     }
 
-    /// Validates a message that came early a second time. If it fails again it is dropped: the replica asks for the
-    /// bodies that it still needs.
+    /// Validates a message's requests again, after the replica has reached the state that they depend on. If they fail
+    /// again the message is dropped: the replica asks for the requests that it still needs.
     async fn validate_again(self: Arc<Self>, message: Sealed<Message>, work: &ClientWork) {
         let this = Arc::clone(&self);
         let validated = work.check_message(move || this.validate(message)).await;
@@ -167,6 +176,6 @@ impl<F: From<HostFault> + Send + 'static> Inbound<F> {
     }
 }
 
-/// Messages up to this length are verified in the member's task. They hold at most two signatures, and the round trip
-/// to another thread costs as much as verifying one.
+/// Messages up to this length are verified directly in the task that receives them, not in the thread pool. They hold
+/// at most two signatures, and the round trip to another thread costs as much as verifying one.
 const CHECKED_AT_ONCE_BYTES_MAX: usize = 256;

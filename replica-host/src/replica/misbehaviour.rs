@@ -21,9 +21,11 @@ impl MisbehaviourCounts {
         Self { ids, ..Self::default() }
     }
 
-    /// Counts one occurrence, and logs it with the replica whenever the count is a power of two.
+    /// Counts one misbehaviour of `replica`, which `what` describes. Logs it whenever the count for that description is
+    /// a power of two.
     ///
-    /// The text may quote what the replica sent. So a long one is cut, and the kinds of one replica are bounded.
+    /// The description may quote what the replica sent. So a long one is cut, and the number of different descriptions
+    /// for one replica is bounded.
     pub fn note(&self, replica: ReplicaId, what: &str) {
         let what = what.char_indices().nth(KIND_CHARACTERS_MAX).map_or(what, |(end, _)| &what[..end]);
         let mut counts = self.counts.lock().unwrap_or_else(PoisonError::into_inner);

@@ -60,7 +60,8 @@ impl ProtocolMetrics {
         InstanceId(self.highest_claimed_by_most.load(Ordering::Relaxed))
     }
 
-    /// Whether the replica needs one state transfer after another. A single one is usual after an absence.
+    /// Whether the replica has needed several state transfers in a row, and so does not keep up with the group. A
+    /// single one is usual after an absence.
     #[must_use]
     pub fn repeats_transfers(&self) -> bool {
         self.transfers_in_a_row.load(Ordering::Relaxed) > 1
@@ -117,7 +118,8 @@ impl Observer {
     }
 }
 
-/// Start times by key. Some are never stopped, after a state transfer for example, so only the newest are kept.
+/// The start times of running measurements, by key. Some are never stopped, after a state transfer for example, so only
+/// the newest are kept.
 #[derive(Debug)]
 struct Stopwatches<K> {
     running: BTreeMap<K, Instant>,

@@ -1,9 +1,9 @@
 //! The requests that a replica submits for its application, as a client of its own group.
 //!
 //! Like any client, the replica numbers its requests, and its window of sequence numbers advances with the lowest
-//! unordered one. A used number that no replica holds would block all later ones until the process ends. So a request
-//! counts as submitted only once the local replica holds it, which then offers it to the others until it is ordered.
-//! Until then the same bytes are sent again with each new request.
+//! unordered one. A used number that no replica has stored would block all later ones until the process ends. So a
+//! request counts as submitted only once the local replica has acknowledged it (*holds* it), and then offers it to the
+//! others until it is ordered. Until then the same bytes are sent again with each new request.
 //!
 //! A session ends when the group evicts a long-idle client, or when it was numbered by a wrong clock. A new session
 //! then starts with an open number, and the requests that were not held are submitted in it. If the replica refuses
@@ -19,7 +19,8 @@ use mod_smart::{Answer, Client, GroupId, ReplicaId, Request, RequestId, Sealed, 
 
 use crate::session_number::NO_SESSION_LEFT;
 
-/// The client state of one run of a replica's process.
+/// The session, the sequence numbers and the unacknowledged requests of a replica that acts as a client of its own
+/// group. Not kept across restarts.
 #[derive(Debug)]
 pub struct OwnRequests {
     client: Client,
@@ -27,17 +28,18 @@ pub struct OwnRequests {
     last: Sequence,
     /// Requests that the local replica has not acknowledged yet.
     not_held: BTreeMap<Sequence, Sealed<Request>>,
-    /// The lowest open session, as last named by the local replica.
+    /// The lowest session number that this client may still use, as the local replica last reported it.
     lowest_open: SessionId,
     /// Whether it was logged that no session number is left.
     has_logged_no_session_left: bool,
 }
 
-/// At this many unacknowledged requests new ones are dropped: they would be refused too, and timers fire again.
+/// The most own requests that may be unacknowledged. Further ones are dropped: they would be refused too, and the
+/// application's timers fire again.
 const NOT_HELD_MAX: usize = 16;
 
-/// Orphans are taken over only while fewer requests than this are unacknowledged, to leave capacity for the
-/// application's.
+/// Requests of clients whose sessions have ended are submitted again only while fewer own requests than this are
+/// unacknowledged, to leave capacity for the application's.
 const TAKEN_OVER_MAX: usize = 8;
 
 impl OwnRequests {
@@ -70,14 +72,15 @@ impl OwnRequests {
         self.not_held.values().cloned().collect()
     }
 
-    /// Whether more orphans may be taken over now.
+    /// Whether there is capacity to submit another request of a client whose session has ended.
     #[must_use]
     pub fn has_room(&self) -> bool {
         self.not_held.len() < TAKEN_OVER_MAX
     }
 
-    /// Adds orphans under this replica's name, and returns the new requests, to be sent to every replica. A client
-    /// gains no member's rights this way, because validation refuses a client's body that only members may submit.
+    /// Adds, under this replica's name, acknowledged requests of clients whose sessions have ended. Returns the new
+    /// requests, to be sent to every replica. A client gains no member's rights this way, because validation refuses a
+    /// client's request with a body that only members may submit.
     pub fn take_over(
         &mut self,
         group: GroupId,
@@ -113,8 +116,8 @@ impl OwnRequests {
         id.session == self.session && answer == Answer::Stale && self.has_number_left()
     }
 
-    /// Is a session number above the current one still open? The replica names the lowest open number before it reports
-    /// a session as ended. Logs once if none is.
+    /// Whether a session number above the current one may still be used. The local replica reports the lowest usable
+    /// number before it reports a session as ended. Logs once if no number is left.
     fn has_number_left(&mut self) -> bool {
         let has_one = self.lowest_open > self.session;
         if !has_one && !std::mem::replace(&mut self.has_logged_no_session_left, true) {

@@ -15,12 +15,13 @@ use crate::disk::{presence, private};
 use crate::fault::{Faults, HostFault};
 use crate::replica::serving::DamageSeen;
 
-/// Checks a replica's actions for lost votes before they reach the journal.
+/// Checks a replica's actions, before they reach the journal, for proofs that hold a vote of this replica which it does
+/// not remember.
 #[derive(Debug)]
 pub(crate) struct VoteGuard<F> {
     /// The votes that the replica knows it has cast.
     pub votes: OwnVotes,
-    /// Decides whether the group can tolerate this replica's leaving.
+    /// Decides whether the group still has a quorum if this replica stops voting.
     pub retreat: VoterWithdrawal,
     pub lost_votes: LostVotesMarker,
     pub damage: Arc<DamageSeen>,
@@ -28,15 +29,16 @@ pub(crate) struct VoteGuard<F> {
 }
 
 impl<F: From<HostFault>> VoteGuard<F> {
-    /// Reports a fault, so that the replica restarts as if it had lost its disk, unless the group cannot tolerate one
-    /// more silent member. Returns whether the replica must stop.
+    /// Handles the finding that this replica has forgotten its vote in `instance`. Reports a fault, so that the replica
+    /// restarts as if it had lost its disk, unless the group cannot tolerate one more non-voting member. Returns
+    /// whether the replica must stop.
     pub(crate) async fn end(&mut self, instance: InstanceId) -> bool {
         if !self.retreat.can_be_spared() {
             tracing::error!(%instance, silent = self.retreat.silent(), "this replica has voted in an instance and does not know of it: its data folder is an older copy or runs twice. It goes on, because the group cannot bear one more silent member");
             return false;
         }
-        // The marker must be written first: the fault restarts the process at once, and without the marker the replica
-        // would vote by the same journal.
+        // Write the marker file for lost votes before reporting the fault. The fault restarts the process at once, and
+        // without the marker the replica would vote again from the same incomplete journal.
         while let Err(error) = self.lost_votes.note(instance) {
             tracing::error!(%error, "it cannot be noted that this replica has forgotten votes, so it stays silent. If you restart it, set its journal aside first");
             self.damage.unwritten_marker.get_or_init(|| {
@@ -60,7 +62,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(5);
 pub struct LostVotesMarker(PathBuf);
 
 impl LostVotesMarker {
-    /// The marker in the folder of a group.
+    /// The handle of the marker file in the group folder `dir`. Does not touch the disk.
     #[must_use]
     pub fn of(dir: &Path) -> Self {
         Self(dir.join("forgotten"))

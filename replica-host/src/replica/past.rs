@@ -22,7 +22,7 @@ pub enum Unusable {
 }
 
 impl Unusable {
-    /// Other replicas have shown votes of this replica that its journal lacks.
+    /// The reason for a journal that lacks votes which other replicas have shown this replica to have cast.
     #[must_use]
     pub fn lost_votes() -> Self {
         Self::Damaged("the journal does not hold all votes of this replica".to_owned())
@@ -35,7 +35,8 @@ pub fn instance_of(newest: Option<&Found>) -> InstanceId {
     newest.map_or(InstanceId(0), |found| found.checkpoint.instance)
 }
 
-/// The protocol's part of a stored checkpoint, for [`mod_smart::Recovered::new`].
+/// Extracts from a stored checkpoint what the consensus needs, without the application's state, for
+/// [`mod_smart::Recovered::new`].
 #[must_use]
 pub fn restored(found: &Found) -> Restored {
     Restored {
@@ -47,7 +48,8 @@ pub fn restored(found: &Found) -> Restored {
     }
 }
 
-/// Opens the journal, if it can be replayed on top of this checkpoint.
+/// Opens the journal for a replay on top of the checkpoint `newest`. The inner error says that the journal is empty or
+/// damaged.
 ///
 /// # Errors
 /// The disk fails, or the journal is another group's or version's.
@@ -71,8 +73,8 @@ pub fn open(
     if summary.records == 0 {
         return Ok(Err(Unusable::Empty));
     }
-    // The journal must hold the mark of our own checkpoint, because the mark was durable before the checkpoint was
-    // taken.
+    // A replica writes a `Record::Mark` durably before it takes a checkpoint. If the journal lacks that record for our
+    // own checkpoint, its end was lost.
     if newest.is_some_and(|found| found.origin == StateSource::Ours) && !journal.reader().has_mark(after) {
         return Ok(Err(Unusable::Damaged(format!(
             "the journal does not hold the mark of the checkpoint after instance {after}: its end was lost"
@@ -83,7 +85,8 @@ pub fn open(
 }
 
 /// Replaces an unusable journal by an empty one. A damaged journal is moved aside, and `on_set_aside` gets its defect
-/// and the prefix of its files. The checkpoint stays, but [`open`] no longer expects its mark.
+/// and the prefix of its files. The checkpoint stays, but is relabelled so that [`open`] does not expect a record of it
+/// in the new journal.
 pub(super) fn replace<E>(
     disk: &Arc<dyn Disk>,
     group: GroupId,
@@ -114,8 +117,8 @@ pub fn begin_anew(
 }
 
 /// Writes the first journal of a replica that has never run in this group, so that it votes from its first start. The
-/// caller must know that: after a lost disk, such a replica could contradict itself. Any other journal is left as it
-/// is.
+/// caller must be sure that the replica is new: one that has lost its disk could contradict its earlier votes. A
+/// journal that is not empty is left as it is.
 ///
 /// # Errors
 /// The disk fails, or the journal is another group's or version's.
@@ -128,8 +131,9 @@ pub fn begin_as_new(disk: &Arc<dyn Disk>, group: GroupId, options: JournalOption
     Ok(())
 }
 
-/// Whether a checkpoint that the replay passed may be saved now. Its mark may have been lost, and is then being written
-/// again; [`open`] would take a checkpoint without its mark for a sign of damage.
+/// Whether the checkpoint after `instance`, which the replay has reached, may be saved now. That needs its
+/// `Record::Mark` in the journal. A crash may have lost that record, which is then still being written again, and
+/// [`open`] would take a checkpoint without it for a sign of damage.
 #[must_use]
 pub fn may_save(journal: &Journal, instance: InstanceId) -> bool {
     journal.reader().has_mark(instance)

@@ -12,7 +12,8 @@ use tokio::time::Instant;
 
 use crate::replica::task::ReplicaStatus;
 
-/// Schedules the no-op requests.
+/// Schedules the requests without effect (no-ops) by which a non-voting replica makes an idle group decide, so that it
+/// is readmitted.
 #[derive(Debug)]
 pub struct Progress {
     status: watch::Receiver<ReplicaStatus>,
@@ -37,7 +38,8 @@ impl Progress {
         self.due
     }
 
-    /// Whether a no-op is due: at most one per delivered instance. A group without decisions needs no catch-up.
+    /// Whether to submit a no-op request now. True only for a non-voting replica, and at most once per delivered
+    /// instance. A group that has never decided anything needs none.
     pub fn is_wanted(&mut self) -> bool {
         let now = Instant::now();
         if now < self.due {
@@ -50,7 +52,7 @@ impl Progress {
     }
 }
 
-/// How long the group may be idle before a no-op is submitted.
+/// How long a non-voting replica lets the group be idle before it submits a no-op request.
 const NO_OP_INTERVAL: Duration = Duration::from_millis(20);
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

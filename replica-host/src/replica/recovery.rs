@@ -43,11 +43,11 @@ pub(super) struct Recovery<M> {
     pub(super) make: M,
 }
 
-/// How the application wants its snapshot.
+/// Whether the application is restored from one buffer or from several.
 pub(super) enum Form {
-    /// As a single piece.
+    /// The snapshot comes in a single buffer.
     Whole,
-    /// In pieces that the application may keep, see [`CheckpointStore::open_shared`].
+    /// The snapshot comes in several buffers, which the application may keep. See [`CheckpointStore::open_shared`].
     Pieces,
 }
 
@@ -57,9 +57,9 @@ pub(super) struct Restored<A: Application> {
     pub(super) application: A,
     pub(super) journal: Journal,
     pub(super) checkpoints: CheckpointStore,
-    /// Actions to perform before any new ones.
+    /// The actions that repeat the replica's messages from before the restart. They are performed before any new ones.
     pub(super) resends: Vec<Action>,
-    /// The newest checkpoint that the replay reached and that is not durable.
+    /// The newest checkpoint that became due during the replay and still has to be saved.
     pub(super) pending_checkpoint: Option<PendingCheckpoint<A::Fault>>,
     /// The votes that the replica knows it has cast.
     pub(super) votes: OwnVotes,
@@ -200,7 +200,8 @@ impl<A: Application, E: From<A::Fault>, M: Fn(Option<Vec<Bytes>>) -> Result<A, E
                 Err(error) if error.is_damage() => return Ok(Err(Unusable::Damaged(error.to_string()))),
                 Err(error) => return Err(error.into()),
             };
-            // The journal is the only source for past votes, so a gap among them is not reported here.
+            // Collect the replica's past votes from the journal. The journal is their only source here, so the result,
+            // which would report a vote that it lacks, is ignored.
             replayed.votes.note(&record);
             if let Err(error) = replayed.recovered.replay(record, &mut actions) {
                 return Ok(Err(Unusable::Damaged(error.to_string())));
@@ -250,7 +251,8 @@ fn disk<E>(path: &Path) -> Result<Arc<dyn Disk>, StartError<E>> {
     Ok(Arc::new(DirDisk::open(path).map_err(|cause| StartError::Folder { path: path.to_owned(), cause })?))
 }
 
-/// A random number that no earlier probe of this replica has used.
+/// A random number for the probe with which a replica without a journal asks the others for their state. It keeps
+/// answers to earlier probes from being replayed.
 fn nonce<E>() -> Result<u64, StartError<E>> {
     let mut bytes = [0; 8];
     rand::fill(&mut bytes).map_err(|_| StartError::Randomness)?;

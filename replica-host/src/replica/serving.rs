@@ -20,28 +20,32 @@ pub struct Serving {
     mesh: MeshHandle,
     decisions: JournalReader,
     checkpoints: Arc<CheckpointStore>,
-    /// Running reads by requester, so that one that asks too much does not delay the others.
+    /// For each member, the permits that bound the disk reads which run for it, so that one that asks too much does not
+    /// delay the others.
     readings: BTreeMap<ReplicaId, Arc<Semaphore>>,
-    /// How much of the decision log each member may still get in this fetch interval.
+    /// For each member, how many bytes of past decisions it may still get in the current period.
     allowances: BTreeMap<ReplicaId, Arc<Mutex<Allowance>>>,
     clock: Clock,
     budget: DecisionBudget,
     damage: Arc<DamageSeen>,
 }
 
-/// Damage found at the start, by a scrub or while reading for another member, for log lines and status displays.
-/// Damaged data is never sent. The other members repair the journal at the next start.
+/// The damage found in the journal and the checkpoints, for log lines and status displays. It is found at the start, by
+/// the periodic verification (scrub), or while reading for another member. Damaged data is never sent. The other
+/// members repair the journal at the next start.
 #[derive(Debug, Default)]
 pub struct DamageSeen {
     count: AtomicU64,
     last: Mutex<Option<String>>,
-    /// The newest checkpoint at the time when damage was last found in a file that later checkpoints make needless.
+    /// The instance of the newest checkpoint when damage was last found. Once enough newer checkpoints exist, the
+    /// damaged file is not needed and the damage counts as repaired.
     outdated_after: Mutex<Option<InstanceId>>,
     /// Whether the start has set the journal aside as damaged.
     is_journal_lost: AtomicBool,
-    /// The journal, once the replica runs.
+    /// A reader of the journal, which is set once the replica runs.
     journal: OnceLock<JournalReader>,
-    /// Why the marker of lost votes could not be written. The replica ends once the marker is written.
+    /// Why the marker file that records lost votes could not be written. The replica keeps trying, and ends once it is
+    /// written.
     pub(super) unwritten_marker: OnceLock<String>,
 }
 
@@ -70,14 +74,16 @@ impl DamageSeen {
         self.journal_flaw().or_else(|| self.read().1.filter(|_| lasts))
     }
 
-    /// Why a replica that has forgotten votes cannot note that, so that it neither votes nor restarts.
+    /// The disk error that keeps a replica from recording that it has forgotten votes. While it lasts, the replica
+    /// neither votes nor restarts.
     #[must_use]
     pub fn write_fault(&self) -> Option<String> {
         self.unwritten_marker.get().cloned()
     }
 
-    /// Reads one of the files that the next start needs, and notes its damage. A round counts `step` up from 0. Returns
-    /// the bytes that were read, or `None` when the round is over. Blocks the thread.
+    /// Verifies one checkpoint or journal segment that the next start needs, and records any damage. To verify all,
+    /// count `step` up from 0 until the result is `None`. Returns the number of bytes that were read. Blocks the
+    /// thread.
     pub fn scrub(&self, checkpoints: &CheckpointStore, step: u32) -> Option<u64> {
         // Only errors that a restart would meet again count. A process that is out of descriptors, for example, has
         // lost nothing.
@@ -95,7 +101,8 @@ impl DamageSeen {
         };
         match &read {
             Err(Some(what)) if step < CHECKPOINT_STEPS => self.note(what, checkpoints),
-            // Only count and log: the journal itself tracks how long its flaws last.
+            // Damage in the journal is only counted and logged here. The journal's reader itself tracks whether it is
+            // repaired.
             Err(Some(what)) => log_damage(self.count(what), what),
             _ => {}
         }
@@ -181,8 +188,8 @@ impl Serving {
         });
     }
 
-    /// Runs a read for member `to` on a blocking thread. Drops it if [`READINGS_MAX`] are running for that member,
-    /// which then asks again.
+    /// Runs a disk read for member `to` on a blocking thread. Drops the read if [`READINGS_MAX`] are running for that
+    /// member, which then asks again.
     fn read(&mut self, to: ReplicaId, reading: impl FnOnce() + Send + 'static) {
         let places = self.readings.entry(to).or_insert_with(|| Arc::new(Semaphore::new(READINGS_MAX)));
         let Ok(place) = Arc::clone(places).try_acquire_owned() else { return };
@@ -197,10 +204,11 @@ fn lock(allowance: &Mutex<Allowance>) -> MutexGuard<'_, Allowance> {
     allowance.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Concurrent reads for one member.
+/// The most disk reads of decisions or checkpoint chunks that run at once for one member.
 const READINGS_MAX: usize = 16;
 
-/// The steps of a scrub round that check checkpoints: one for each of the newest, and one for the newest stable one.
+/// How many of the first steps of [`DamageSeen::scrub`] verify checkpoints: one for each of the newest states, and one
+/// for the newest stable state. Later steps verify journal segments.
 const CHECKPOINT_STEPS: u32 = KEPT as u32 + 1;
 
 #[cfg(test)]

@@ -33,9 +33,10 @@ use crate::replica::own_votes::VoteGuard;
 pub struct ReplicaStatus {
     /// The current regency.
     pub regency: Regency,
-    /// Whether the synchronization phase of the current regency has completed here.
+    /// Whether the leader change into the current regency (its synchronization phase) has completed on this replica.
     pub is_synced: bool,
-    /// The last regency whose synchronization phase has completed here; until one has, the regency at the start.
+    /// The last regency whose leader change has completed on this replica. Until one has, the regency in which the
+    /// replica started.
     pub regency_begun: Regency,
     /// The last change of regency. `None` if there was none since the process started.
     pub changed: Option<RegencyChange>,
@@ -49,7 +50,8 @@ pub struct ReplicaStatus {
     pub progressed: Option<Instant>,
     /// Whether the replica is non-voting because its disk was lost.
     pub is_silent: bool,
-    /// Whether a state transfer is running, because the others' logs begin after the end of this one.
+    /// Whether a state transfer is running, because the other members no longer keep the decisions that this replica
+    /// lacks.
     pub is_transferring: bool,
     /// The highest instance that another replica claims to have delivered.
     pub highest_claimed: InstanceId,
@@ -61,7 +63,7 @@ pub struct ReplicaStatus {
     pub pending_since: Option<Instant>,
 }
 
-/// How many regencies began here for each reason.
+/// How many leader changes this replica has completed, by the reason for which it left the previous regency.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RegencyChanges([u64; REGENCY_REASONS.len() + 1]);
 
@@ -78,7 +80,7 @@ impl RegencyChanges {
     }
 }
 
-/// The metric label of each reason.
+/// The metric label of each reason for a leader change.
 const REGENCY_REASONS: [(StopReason, &str); 9] = [
     (StopReason::Stalled, "stalled"),
     (StopReason::Overtaken, "overtaken"),
@@ -103,7 +105,7 @@ pub struct RegencyChange {
     pub at: SystemTime,
 }
 
-/// The two queues of events.
+/// The two queues from which the replica task takes its events.
 #[derive(Debug)]
 pub struct Inbox {
     /// Verified events from the network. Senders wait while it is full.
@@ -118,15 +120,16 @@ pub struct Inbox {
 pub(crate) struct Outbox<F, S> {
     /// Sends a message to all other members, past the disk thread and the effects task.
     pub send_early: S,
-    /// Leads to the disk thread.
+    /// The queue to the disk thread, which makes a batch's records durable before its actions are performed.
     pub batches: BatchSender<Vec<Action>>,
-    /// The records that wait for the next batch.
+    /// The journal records that are held back so that they can share the sync of a later batch.
     pub deferred: Deferred,
-    /// Acknowledged requests of evicted clients, which the effects task submits in their place.
+    /// The queue for acknowledged requests whose clients' sessions have ended. The effects task submits them again in
+    /// this replica's name.
     pub orphans: mpsc::Sender<Sealed<Request>>,
     /// The queue for bodies to submit in this replica's name, and the application's no-op body.
     pub no_ops: (mpsc::Sender<Vec<Bytes>>, Bytes),
-    /// Checks the actions for lost votes before they are passed on.
+    /// Checks the actions, before they are passed on, for signs that this replica has forgotten votes of its own.
     pub vote_guard: VoteGuard<F>,
 }
 
@@ -167,10 +170,12 @@ pub(crate) async fn run<F: From<HostFault>>(
     let mut tracker = StatusTracker::now(&replica);
     let mut transfers = Transfers::default();
     let mut drops = DropPace::default();
-    // Set once votes are known to be lost but the group cannot tolerate one more silent member.
+    // Set once this replica is known to have forgotten votes but must go on voting, because the group cannot tolerate
+    // one more non-voting member.
     let mut continues_despite_lost_votes = false;
     loop {
-        // The effects task takes orphans one at a time.
+        // Pass on at most one acknowledged request whose session has ended, and only if the effects task, which submits
+        // it again, has room for it.
         if let Ok(place) = outbox.orphans.try_reserve()
             && let Some(orphan) = replica.take_orphans(1).pop()
         {
@@ -195,7 +200,8 @@ pub(crate) async fn run<F: From<HostFault>>(
             outbox.vote_guard.retreat.note_received(&event);
             handle(&mut replica, clock.now(), event, &mut drops, &mut actions);
         }
-        // A sender that keeps the inbox full must not suppress the leader timeout.
+        // Fire the replica's timers here too. Otherwise a sender that keeps the inbox full would suppress the leader
+        // timeout.
         if clock.now() >= replica.deadline() {
             replica.handle(clock.now(), Event::Wake, &mut actions);
         }
@@ -207,8 +213,8 @@ pub(crate) async fn run<F: From<HostFault>>(
                 return;
             }
             let missed = fall_silent(&mut inbox, &mut outbox.vote_guard).await;
-            // Show the replica as non-voting, since `end` may have to wait for the disk. If the replica goes on, its
-            // status is set anew below.
+            // Show the replica as non-voting already, because recording the lost votes may have to wait for the disk.
+            // If the replica goes on, its status is set anew below.
             status.send_modify(|known| known.is_silent = true);
             if outbox.vote_guard.end(instance).await {
                 return;
@@ -220,7 +226,8 @@ pub(crate) async fn run<F: From<HostFault>>(
         if replica.take_leader_test(now) {
             let (leader, member) = (replica.leader(), ids.of(replica.leader()));
             tracing::info!(%leader, member, "the leader has fallen silent: testing it with an empty request");
-            // If the queue is full, the requests in it test the leader just as well.
+            // Submit a request without effect, which the leader must order. If the queue is full, the requests in it
+            // test the leader just as well.
             drop(outbox.no_ops.0.try_send(vec![outbox.no_ops.1.clone()]));
         }
         transfers.follow(&replica, &actions);
@@ -258,8 +265,9 @@ fn handle(replica: &mut Replica, now: Time, event: Event, drops: &mut DropPace, 
     }
 }
 
-/// Sends nothing for a while and records which other members are silent. Requests and messages are dropped, because
-/// their senders repeat them on demand; the other events are returned.
+/// Pauses a replica that has found that it forgot votes: sends nothing for a while, and records which other members do
+/// not vote either. Requests and messages are dropped, because their senders repeat them on demand; the other events
+/// are returned.
 async fn fall_silent<F>(inbox: &mut Inbox, vote_guard: &mut VoteGuard<F>) -> Vec<Event> {
     let (until, mut missed) = (tokio::time::Instant::now() + vote_guard.retreat.pause(), Vec::new());
     while let Ok(Some(event)) = tokio::time::timeout_at(until, inbox.outside.recv()).await {
@@ -299,7 +307,8 @@ impl StatusTracker {
         }
     }
 
-    /// Logs each regency that begins, and at debug level each that is entered and has not begun.
+    /// Updates the tracked state from the replica. Logs each completed leader change, and at debug level each one that
+    /// has started.
     fn follow(&mut self, group: GroupId, ids: &MemberIds, replica: &Replica) {
         if replica.delivered() != self.delivered {
             (self.delivered, self.progressed) = (replica.delivered(), Some(Instant::now()));
@@ -316,8 +325,8 @@ impl StatusTracker {
         let why = reason.map_or_else(|| "unknown".to_owned(), |reason| reason.to_string());
         if !is_synced {
             tracing::debug!(%regency, %leader, reason = why, "left the regency before");
-            // Keep `self.leader`: the next log line names the leader of the regency that began last as the one
-            // replaced.
+            // The leader change is not complete, so keep the old leader. The log line at its completion names that one
+            // as the leader that was replaced.
             (self.regency, self.is_synced) = (regency, is_synced);
             return;
         }
@@ -331,7 +340,8 @@ impl StatusTracker {
     }
 }
 
-/// The part of the status that the replica itself knows.
+/// The replica's status as far as the consensus knows it. The history of leader changes and the wall-clock times are
+/// left empty.
 #[must_use]
 pub fn status_of(replica: &Replica) -> ReplicaStatus {
     let (pending_requests, pending_bytes) = replica.pending();

@@ -11,7 +11,7 @@ use mod_smart::certificate::{Vote, VoteKind};
 use mod_smart::quorum::Voters;
 use mod_smart::{InstanceId, ReplicaId};
 
-/// The delays of all members of a group.
+/// For each member of a group, how long after the first vote of a round its votes arrive.
 #[derive(Debug, Default)]
 pub struct VoteArrivals(Mutex<Arrivals>);
 
@@ -22,7 +22,7 @@ struct Arrivals {
     delays: BTreeMap<ReplicaId, VoteDelays>,
 }
 
-/// One kind of vote in one instance.
+/// The WRITE or the ACCEPT round of one instance: when its first vote arrived, and who has voted.
 #[derive(Debug)]
 struct Round {
     instance: InstanceId,
@@ -79,7 +79,8 @@ impl VoteArrivals {
     }
 }
 
-/// Rounds that are remembered. A vote of an older round counts as the first of its round.
+/// How many voting rounds are remembered. A late vote of a forgotten round counts as the first of that round, with no
+/// delay.
 const ROUNDS_MAX: usize = 256;
 
 #[cfg(test)]

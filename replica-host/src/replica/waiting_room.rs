@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// The byte budget for one sender's early requests.
+/// One sender's byte quota for requests that cannot be validated until this replica has executed more decisions.
 #[derive(Clone, Debug)]
 pub struct WaitingRoom(Arc<Semaphore>);
 
@@ -23,7 +23,8 @@ impl WaitingRoom {
     }
 }
 
-/// Bytes that one sender may have waiting. A correct sender repeats what is dropped.
+/// The most bytes of one sender's requests that may wait for this replica to reach a later state. Further ones are
+/// dropped, and a correct sender repeats them.
 const WAITING_BYTES_MAX: usize = 16 << 20;
 
 #[cfg(test)]

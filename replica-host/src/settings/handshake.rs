@@ -1,8 +1,10 @@
-//! The parameters in the first frame of every private connection.
+//! The group's members and shared settings, as stated in the first frame of each connection from a node or frontend to
+//! a node.
 //!
 //! These parameters let a node that knows the same members under other settings report the difference.
 //!
-//! Plain settings are encoded as nothing, so those frames equal the frames of versions without settings.
+//! The default (plain) settings are encoded as no bytes, so such frames equal those of releases without shared
+//! settings.
 
 use mod_smart::GroupId;
 use mod_smart::codec::{CodecError, Reader, Writer};
@@ -12,20 +14,20 @@ use crate::settings::{GroupSettings, PLAIN, as_written};
 /// The members and settings of a group, as one end of a connection assumes them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HandshakeParameters {
-    /// The id that a group of these members has under plain settings.
+    /// Identifies the members: it is the id that their group would have under the default settings.
     pub members: GroupId,
     /// The shared settings in force.
     pub settings: GroupSettings,
 }
 
 impl HandshakeParameters {
-    /// The parameters of a group with plain settings.
+    /// The parameters of a group with the default settings.
     #[must_use]
     pub const fn plain(group: GroupId) -> Self {
         Self { members: group, settings: GroupSettings::plain() }
     }
 
-    /// Writes the parameters at the end of a frame. Plain settings write nothing.
+    /// Writes the parameters at the end of a frame. For the default settings nothing is written.
     pub fn encode(&self, writer: &mut Writer) {
         if self.settings != PLAIN {
             writer.raw(&self.members.0);
@@ -40,7 +42,7 @@ impl HandshakeParameters {
             return Ok(Self::plain(group));
         }
         let parameters = Self { members: GroupId(reader.array()?), settings: GroupSettings::decode(reader)? };
-        // Refuse plain settings that are written out, so that each frame has only one encoding.
+        // Refuse default settings that are written out, so that each frame has only one encoding.
         if parameters.settings == PLAIN { Err(CodecError::Trailing(left)) } else { Ok(parameters) }
     }
 

@@ -8,7 +8,7 @@ use rustls::ConnectionCommon;
 pub struct ConnectionBinding(pub [u8; 32]);
 
 impl ConnectionBinding {
-    /// The binding of this connection. `None` until the handshake is complete.
+    /// Exports the keying material that identifies this connection. `None` until the handshake is complete.
     #[must_use]
     pub fn of<Side>(connection: &ConnectionCommon<Side>) -> Option<Self> {
         connection.export_keying_material([0; 32], b"EXPORTER-ordering-connection-binding", None).ok().map(Self)

@@ -4,7 +4,7 @@
 //! expire. Its self-signed certificate has an extension with the long-term key and that key's signature over the
 //! delegated one. Whoever proves the delegated key in a handshake counts as the owner of the long-term key.
 //!
-//! Earlier releases know only the named keys, so a delegate is shown only where those fail.
+//! Earlier releases know only the TLS keys that configurations name, so a delegate is shown only where those fail.
 
 use std::error::Error;
 
@@ -17,10 +17,11 @@ use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 use super::{Spki, TlsError, provider};
 
-/// The ALPN name that a client offers beside its protocol to ask for the server's delegate. It is never negotiated.
+/// The ALPN name that a client offers beside its protocol to ask for the server's delegated certificate instead of its
+/// usual one. It is never negotiated.
 pub(super) const ALPN_DELEGATE: &[u8] = b"ordering-delegate/1";
 
-/// Why no delegate was made.
+/// Why a TLS key that acts for a member's long-term key (a delegate) could not be made.
 #[derive(Debug, thiserror::Error)]
 pub enum DelegationError {
     /// The long-term key did not sign.
@@ -32,7 +33,7 @@ pub enum DelegationError {
     /// The delegated key or its certificate cannot be made.
     #[error(transparent)]
     Certificate(#[from] rcgen::Error),
-    /// The voucher cannot be encoded.
+    /// The certificate extension with the long-term key and its signature cannot be encoded.
     #[error(transparent)]
     Voucher(#[from] SerializeError),
     /// TLS refuses the key or the certificate.
@@ -40,7 +41,8 @@ pub enum DelegationError {
     Tls(#[from] TlsError),
 }
 
-/// A new key with its certificate, for which `sign` vouches with the private half of `owner`.
+/// Generates a TLS key and a self-signed certificate that acts for the long-term key `owner`. `sign` must sign with the
+/// private half of `owner`.
 pub(super) fn delegate<E: Error + Send + Sync + 'static>(
     owner: &Spki,
     sign: impl FnOnce(&[u8]) -> Result<Vec<u8>, E>,
@@ -63,14 +65,16 @@ fn certify(key: &KeyPair, voucher: &[u8]) -> Result<CertificateDer<'static>, Del
     Ok(params.self_signed(key)?.into())
 }
 
-/// The long-term key that has vouched for the key of this certificate, if one has.
+/// The long-term key that this certificate acts for: the one in its extension, if that key has signed the certificate's
+/// own key. `None` for any other certificate.
 pub(super) fn owner_of(certificate: &CertificateDer<'_>) -> Option<Spki> {
     let (_, parsed) = X509Certificate::from_der(certificate).ok()?;
     let extension = parsed.get_extension_unique(&Oid::from(&OID).ok()?).ok()??;
     let (_, voucher) = OctetString::from_der(extension.value).ok()?;
     let mut voucher = Reader::new(Bytes::copy_from_slice(voucher.as_ref()));
     let (owner, signature) = (voucher.bytes().ok()?, voucher.bytes().ok()?);
-    // The signature must cover the key as the handshake's parser reads it, so take it from there and not from `parsed`.
+    // Take the certificate's key from the parser that the TLS handshake uses, not from `parsed`. The signature must
+    // cover exactly the key that the handshake proves.
     let statement = preimage(Spki::of_certificate(certificate).ok()?.der());
     let der = owner[..].into();
     let key = webpki::RawPublicKeyEntity::try_from(&der).ok()?;
@@ -80,18 +84,19 @@ pub(super) fn owner_of(certificate: &CertificateDer<'_>) -> Option<Spki> {
     is_signed.then(|| Spki::from_der(owner.clone()))
 }
 
-/// The bytes that the long-term key signs. The label is longer than the two nonces with which the signed part of a TLS
-/// 1.2 handshake begins, so no client can have it signed.
+/// The bytes that a long-term key signs to let the TLS key `delegated` act for it. The fixed prefix is longer than the
+/// two nonces with which the signed part of a TLS 1.2 handshake begins, so no client can obtain such a signature from a
+/// handshake.
 fn preimage(delegated: &[u8]) -> Vec<u8> {
     [b"ordering service delegation 1: the following TLS key acts for the key that signs this", delegated].concat()
 }
 
-/// The OID of the certificate extension with the voucher: a random UUID in the arc that Microsoft leaves to everybody
-/// for that. The arc 2.25 needs 128-bit components.
+/// The OID of the certificate extension that holds the long-term key and its signature: a random UUID in the arc that
+/// Microsoft leaves to everybody for that. The usual arc for UUIDs, 2.25, needs 128-bit components.
 const OID: [u64; 14] = [1, 2, 840, 113_556, 1, 8000, 2554, 21723, 36329, 58265, 19844, 41238, 12_306_224, 4_966_444];
 
-/// The longest signature in a voucher, enough for P-521. Strangers choose the key, and RSA would let them choose the
-/// cost of verifying.
+/// The longest signature that is verified in a delegated certificate, enough for P-521. Unauthenticated peers choose
+/// the key, and RSA would let them choose the cost of verifying.
 const SIGNATURE_BYTES_MAX: usize = 160;
 
 #[cfg(test)]

@@ -18,14 +18,14 @@ use tokio_util::sync::CancellationToken;
 use super::{TlsError, classify_io_error};
 use crate::net::tcp;
 
-/// The state that the attempts at the addresses of one server name share.
+/// One attempt to reach a TLS server, which tries each IP address of the server's name.
 pub(super) struct Dialling {
     name: ServerName<'static>,
     connector: TlsConnector,
     /// The handshake error to report: a wrong key if there was one, or else the first error.
     failure: Mutex<Option<TlsError>>,
     has_failure: CancellationToken,
-    /// How long the other addresses may stay silent once a handshake has failed.
+    /// How long the server's other addresses still get to answer once the handshake at one address has failed.
     pub(super) silence_max: Duration,
 }
 
@@ -77,8 +77,8 @@ impl Dialling {
         })
     }
 
-    /// Records a handshake error. One about a wrong key replaces any other, because the caller then asks for a
-    /// delegate.
+    /// Records a handshake error for the final report. An error about a wrong server key replaces any other, because
+    /// only on that error does the caller dial again and ask for the server's delegated key.
     fn note(&self, error: TlsError) {
         self.has_failure.cancel();
         let mut failure = self.failure.lock().unwrap_or_else(PoisonError::into_inner);
@@ -88,5 +88,6 @@ impl Dialling {
     }
 }
 
-/// Once a handshake has failed, a silent address must leave the caller time to ask for a delegate.
+/// How long a server's other addresses still get to answer once a handshake has failed. It is short, so that the caller
+/// has time to dial again and ask for the server's delegated key.
 const SILENCE_AFTER_FAILURE_MAX: Duration = Duration::from_secs(1);

@@ -13,7 +13,7 @@ pub enum TlsError {
     /// A file that cannot be read.
     #[error("{}: {source}", path.display())]
     Unreadable { path: PathBuf, source: io::Error },
-    /// A file or text that is not what it should be.
+    /// A file or text does not hold a usable certificate or private key.
     #[error("{origin}: {reason}")]
     Material {
         /// The file, or the kind of text, that the material came from.
@@ -26,7 +26,7 @@ pub enum TlsError {
     /// A certificate authority that cannot be trusted because it does not parse.
     #[error("unusable certificate authority: {0}")]
     Authority(String),
-    /// The private key is of a kind that signs only handshakes.
+    /// The private key supports none of the signature schemes that `TlsIdentity::sign` uses.
     #[error("a private key of a kind that cannot sign here: ECDSA, Ed25519 or RSA is needed")]
     KeyKind,
     /// An address without a host or port.
@@ -43,7 +43,8 @@ pub enum TlsError {
     Protocol(rustls::Error),
 }
 
-/// Written by hand, because `#[from]` would make the error the source too, and a chain of causes would show it twice.
+/// Converts an error of rustls. Written by hand, because `#[from]` would make the error the source too, and a chain of
+/// causes would show it twice.
 impl From<rustls::Error> for TlsError {
     fn from(error: rustls::Error) -> Self {
         Self::Protocol(error)

@@ -32,7 +32,8 @@ struct Renewable {
     current: RwLock<Arc<CertifiedKey>>,
 }
 
-/// A TLS identity that acts for a long-term key.
+/// A generated TLS key and certificate that the long-term key `owner` has signed for, so that peers take its holder for
+/// `owner`.
 pub(crate) struct Delegate {
     pub(crate) identity: TlsIdentity,
     pub(crate) owner: Spki,
@@ -65,15 +66,16 @@ impl TlsIdentity {
         self.renewable.as_deref().map(|it| (it.certificate.as_path(), it.key.as_path()))
     }
 
-    /// Makes `next` the [current](Self::current) form of this identity and its clones. Listeners show it from their
-    /// next handshake on.
+    /// Makes the certificate and key of `next` the [current](Self::current) ones of this identity and its clones.
+    /// Listeners present them from their next handshake on. Does nothing unless this identity was read from files.
     pub fn renew(&self, next: &Self) {
         if let Some(renewable) = &self.renewable {
             *renewable.current.write().unwrap_or_else(PoisonError::into_inner) = next.certified_key();
         }
     }
 
-    /// The identity as it was last renewed. A value never changes, so what is bound to its certificate stays valid.
+    /// A copy of this identity with the certificate and key of its latest renewal. A renewal never changes an existing
+    /// `TlsIdentity`, so whatever was signed for the certificate of one stays valid.
     #[must_use]
     pub fn current(&self) -> Self {
         let Some(renewable) = &self.renewable else { return self.clone() };
@@ -109,8 +111,8 @@ impl TlsIdentity {
         Ok(Self { certified: Arc::new(CertifiedKey::new(chain, key)), delegate: None, renewable: None })
     }
 
-    /// A copy of this identity with a new delegate of the long-term key `owner`, for which `sign` signs. Other members
-    /// accept the delegate where their configurations name another TLS key.
+    /// A copy of this identity with a new delegate: a generated TLS key that the long-term key `owner` vouches for,
+    /// with a signature from `sign`. Other members accept the delegate where their configurations name another TLS key.
     ///
     /// # Errors
     /// `sign` fails, or its signature is not one of `owner`.
@@ -124,13 +126,14 @@ impl TlsIdentity {
         Ok(Self { delegate: Some(Arc::new(Delegate { identity, owner })), ..self.clone() })
     }
 
-    /// This identity with the delegate of `other`.
+    /// This identity with the delegate of `other`: the generated TLS key that acts for the member's long-term key.
     #[must_use]
     pub fn with_delegate_of(self, other: &Self) -> Self {
         Self { delegate: other.delegate.clone(), ..self }
     }
 
-    /// The identity of this identity's delegate, if it has one.
+    /// The generated TLS key and certificate that act for the member's long-term key (the delegate), if this identity
+    /// has them.
     #[must_use]
     pub fn delegated(&self) -> Option<&Self> {
         self.delegate().map(|delegate| &delegate.identity)
@@ -185,7 +188,8 @@ impl std::fmt::Debug for TlsIdentity {
     }
 }
 
-/// Shows a listener's certificate, or its delegate to a client that asks for it.
+/// Chooses the certificate that a listener presents: its latest renewed one, or its delegated one if the client asks
+/// for that by ALPN.
 #[derive(Debug)]
 pub(super) struct Resolver(pub(super) TlsIdentity);
 

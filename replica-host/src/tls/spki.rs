@@ -26,8 +26,8 @@ impl Spki {
     pub fn of_certificate(certificate: &CertificateDer<'_>) -> Result<Self, TlsError> {
         match ParsedCertificate::try_from(certificate) {
             Ok(parsed) => Ok(Self(Bytes::copy_from_slice(&parsed.subject_public_key_info()))),
-            // The parser of rustls also validates: it refuses version 1, for example, which OpenSSL makes by default.
-            // So try a lenient one.
+            // The parser of rustls also validates: it refuses X.509 version 1, for example, which OpenSSL makes by
+            // default. So try a lenient parser.
             Err(error) => match X509Certificate::from_der(certificate) {
                 Ok(([], parsed)) => Ok(Self(Bytes::copy_from_slice(parsed.public_key().raw))),
                 _ => Err(TlsError::Certificate(error)),
@@ -35,8 +35,8 @@ impl Spki {
         }
     }
 
-    /// The key by which the holder of a certificate is known: the long-term key that has vouched for it, or else its
-    /// own.
+    /// The key by which the holder of a certificate is known. For a delegated certificate that is the long-term key
+    /// that has signed for it, and otherwise the certificate's own key.
     ///
     /// # Errors
     /// The certificate does not parse.
@@ -52,7 +52,7 @@ impl Spki {
 }
 
 impl std::fmt::Display for Spki {
-    /// The first eight hexadecimal digits of the key's SHA-256.
+    /// Writes the first eight hexadecimal digits of the key's SHA-256.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{}", hex::encode(&Sha256::digest(&self.0)[..4]))
     }

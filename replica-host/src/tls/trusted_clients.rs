@@ -22,13 +22,13 @@ use crate::log::pace::LogPace;
 use crate::log::printable::in_one_line;
 use crate::tls::{Spki, TlsError, presented_owner, provider};
 
-/// Which client certificates are good when the operator demands one.
+/// Decides which TLS client certificates a listener accepts if the operator has turned client authentication on.
 #[derive(Debug)]
 pub struct TrustedClients {
     current: ArcSwap<Trusted>,
     source: Option<Source>,
     members: Option<Box<dyn MemberKeys>>,
-    /// A certificate that was valid this long ago is accepted.
+    /// An expired certificate is still accepted if it was valid this long ago.
     time_shift: Duration,
     rules: ChainRules,
     refusals: LogPace,
@@ -36,7 +36,7 @@ pub struct TrustedClients {
     advice: &'static str,
 }
 
-/// Makes the verifier of chains to these authorities.
+/// A function that builds a verifier of certificate chains for the given authorities.
 pub type ChainRules = fn(&[CertificateDer<'static>]) -> Arc<dyn ChainVerifier>;
 
 /// Verifies that a client's certificate leads to one of some authorities.
@@ -50,7 +50,8 @@ pub trait ChainVerifier: std::fmt::Debug + Send + Sync {
     ) -> Result<(), rustls::Error>;
 }
 
-/// Configurations that change while the listener runs, and name what it trusts.
+/// The application's configurations, such as those of Fabric's channels, which name the authorities and keys that a
+/// listener trusts and may change while it runs.
 pub trait TrustSource: std::fmt::Debug + Send + Sync + 'static {
     /// A number that changes whenever the result of [`Self::trust`] may. Called at every handshake.
     fn revision(&self) -> u64;
@@ -59,13 +60,14 @@ pub trait TrustSource: std::fmt::Debug + Send + Sync + 'static {
     fn trust(&self) -> Trust;
 }
 
-/// The members of groups, which may outlive the configurations that named them.
+/// Recognises the keys of the members of running groups. A group may still run when no configuration names its members
+/// any more.
 pub trait MemberKeys: std::fmt::Debug + Send + Sync + 'static {
-    /// Does a member dial with this key, or with a delegate of it?
+    /// Whether `key` is a member's TLS client key or long-term key.
     fn has_member(&self, key: &Spki) -> bool;
 }
 
-/// What a [`TrustSource`] names.
+/// The certificate authorities and single keys that a [`TrustSource`] trusts.
 #[derive(Debug, Default)]
 pub struct Trust {
     /// Certificate authorities in DER, each after the name of its origin for the log.
@@ -74,7 +76,7 @@ pub struct Trust {
     pub pins: BTreeSet<Spki>,
 }
 
-/// What is trusted at one revision of the source.
+/// The authorities and keys that are trusted at one revision of the [`TrustSource`].
 #[derive(Debug)]
 struct Trusted {
     revision: u64,
@@ -94,7 +96,8 @@ struct Source {
 }
 
 impl TrustedClients {
-    /// Trusts certificates that chain to one of `authorities`, and those whose key is one of `pins`, whatever happens.
+    /// Trusts certificates that chain to one of `authorities`, and those whose key is one of `pins`. Neither set ever
+    /// changes.
     ///
     /// # Errors
     /// An authority that does not parse.
@@ -133,8 +136,8 @@ impl TrustedClients {
         self
     }
 
-    /// Lets these members pass the handshake too, because a handshake cannot tell their protocols from those of
-    /// clients. The server of clients must therefore ask [`Self::is_client`].
+    /// Lets the members of running groups pass the TLS handshake too, because the verifier cannot tell their protocols
+    /// from those of clients. The server for clients must therefore check each connection with [`Self::is_client`].
     #[must_use]
     pub fn admitting(mut self, members: impl MemberKeys) -> Self {
         self.members = Some(Box::new(members));
@@ -174,7 +177,8 @@ impl TrustedClients {
         let Err(error) = self.verify_client(end_entity, intermediates, now) else {
             return Ok(ClientCertVerified::assertion());
         };
-        // Members are checked last, because that looks through all groups.
+        // Check for a member's key only after the certificate has failed as a client's, because that check searches all
+        // groups.
         if let Some(members) = &self.members
             && members.has_member(&presented_owner(end_entity)?)
         {
@@ -238,7 +242,8 @@ impl TrustedClients {
 
 impl Source {
     fn trusted(&self) -> Trusted {
-        // Read the revision before the trust, so that a change in between is noticed at the next handshake.
+        // Read the source's revision before its authorities and keys, so that a change in between is noticed at the
+        // next handshake.
         let revision = self.configurations.revision();
         let mut roots = self.authorities.clone();
         let Trust { authorities, pins } = self.configurations.trust();
@@ -261,7 +266,8 @@ impl Trusted {
     }
 }
 
-/// The verifier of rustls. `None` without a usable authority.
+/// Verifies certificate chains by rustls's rules for the Web PKI. Holds `None`, and refuses every chain, if there is no
+/// usable authority.
 #[derive(Debug)]
 struct WebPki(Option<Arc<dyn ClientCertVerifier>>);
 

@@ -25,9 +25,10 @@ pub(super) struct Clients {
     shares: Mutex<BTreeMap<Spki, Weak<Share>>>,
     /// Bytes that all clients together may have in flight.
     quota: Arc<Semaphore>,
-    /// Large jobs that may be worked on at a time: fewer than there are threads.
+    /// The permits for running large jobs. There are fewer than threads, unless there is only one, so that small jobs
+    /// are not held up.
     large: Arc<Semaphore>,
-    /// Permits for large frames, shared by all non-members.
+    /// The permits for holding a large frame in memory, which all clients that are not members share.
     large_frames: Arc<Semaphore>,
 }
 
@@ -36,12 +37,12 @@ pub(super) struct Clients {
 struct Share {
     quota: Arc<Semaphore>,
     large_frames: Arc<Semaphore>,
-    /// The threads that this client's messages as a member may take, in all groups together.
+    /// The permits for the threads that may verify this member's consensus messages at once, in all groups together.
     threads: Arc<Semaphore>,
     sessions: Mutex<BTreeMap<(GroupId, FrontendId), Arc<CancellationToken>>>,
 }
 
-/// A client of a pool.
+/// One client's handle to a [`WorkPool`], through which it reads frames and runs jobs within its quotas.
 #[derive(Clone, Debug)]
 pub struct ClientWork {
     pool: WorkPool,
@@ -51,7 +52,8 @@ pub struct ClientWork {
     common_frames: Option<Arc<Semaphore>>,
 }
 
-/// Capacity for one job of a client; to be kept until its result has been handed on.
+/// One job's share of its client's byte quota and of the quota of all clients. Keep it until the job's result has been
+/// handed on.
 #[derive(Debug)]
 pub struct ClientRoom {
     pool: WorkPool,
@@ -64,7 +66,8 @@ pub struct ClientRoom {
     _share: Arc<Share>,
 }
 
-/// Registers the current session of a frontend, until a later session replaces it.
+/// The registration of a frontend's current session. It tells the session when a later one of the same frontend has
+/// replaced it.
 #[derive(Debug)]
 pub struct Seat {
     share: Arc<Share>,
@@ -72,7 +75,8 @@ pub struct Seat {
     taken: Arc<CancellationToken>,
 }
 
-/// A frame, and the permits that a large one has taken. Keep the permits until the pool has capacity for the frame.
+/// A frame that was read, or `None` at the end of the connection, and for a large frame the permits to hold it in
+/// memory. Keep the permits until the pool has capacity for the frame.
 pub type ReadFrame = (Option<Frame>, Option<Vec<OwnedSemaphorePermit>>);
 
 impl Clients {
@@ -130,7 +134,8 @@ impl ClientWork {
         Some(ClientRoom { pool, owner, bytes, _of_client: of_client, _of_all: of_all, _share: share })
     }
 
-    /// Checks a message of this member. `None` if the job panicked. The caller bounds the bytes that wait.
+    /// Runs `job`, the verification of one of this member's messages, in the pool. `None` if the job panicked. The
+    /// caller must bound the bytes that wait.
     ///
     /// A job can take seconds and cannot be interrupted, so one member's jobs never take the last thread.
     pub(crate) async fn check_message<T: Send + 'static>(&self, job: impl FnOnce() -> T + Send + 'static) -> Option<T> {
@@ -232,14 +237,16 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 /// MiB in flight.
 pub const CLIENT_BYTES_MAX: usize = 32 << 20;
 
-/// Bytes that all clients may have in flight: two of the largest frames, and capacity for others beside them.
+/// The most bytes that all clients together may have in a pool: two of the largest frames, and capacity for other jobs
+/// beside them.
 pub const CLIENTS_BYTES_MAX: usize = 256 << 20;
 
 /// Frames and jobs above this size count as large. A large frame from a correct sender holds a single item, because
 /// request batches end at 1 MiB.
 pub const SMALL_BYTES_MAX: usize = 2 << 20;
 
-/// Large frames that a client may have in memory, unfinished or waiting for capacity.
+/// The most frames above [`SMALL_BYTES_MAX`] that one client may have in memory, partly read or waiting for capacity in
+/// the pool.
 pub const LARGE_FRAMES_MAX: usize = 2;
 
 /// Large frames that all non-members together may have in memory. They share a bound because an authority can issue any

@@ -23,7 +23,7 @@ impl<T> Ongoing<T> {
         Self(Mutex::new(BTreeMap::new()))
     }
 
-    /// Makes a call, which is listed until it returns or panics.
+    /// Runs `call`, and lists it under the description `what` until it returns or panics.
     pub fn during<R>(&self, what: T, call: impl FnOnce() -> R) -> R {
         let mut calls = self.calls();
         let number = calls.last_key_value().map_or(0, |(newest, _)| newest + 1);
@@ -33,7 +33,7 @@ impl<T> Ongoing<T> {
         call()
     }
 
-    /// The call that began first, and how long it has lasted.
+    /// The description of the oldest call that has not returned, and how long it has lasted.
     pub fn oldest(&self) -> Option<(T, Duration)>
     where
         T: Clone,

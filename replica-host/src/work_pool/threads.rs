@@ -33,7 +33,7 @@ struct Shared {
 struct Queue {
     /// The queued jobs, each with the time at which it came.
     jobs: VecDeque<(Instant, Job)>,
-    /// When each job that is [`HeldBack`] came, the oldest first.
+    /// Since when each job that waits outside the queue ([`HeldBack`]) has waited, the oldest first.
     held_back: VecDeque<Instant>,
     overload: OverloadTime,
     sleeping: usize,
@@ -45,7 +45,8 @@ impl Queue {
         self.jobs.front().map(|(since, _)| *since).into_iter().chain(self.held_back.front().copied()).min()
     }
 
-    /// Adds the oldest waiting job's lateness to the total. Call it before a job stops waiting.
+    /// Adds the time for which the oldest waiting job has been overdue to the pool's total time of overload. Call it
+    /// before a job stops waiting.
     fn count_overload(&mut self) {
         if let Some(since) = self.waits_since() {
             self.overload.on_taken(since, Instant::now());
@@ -53,7 +54,8 @@ impl Queue {
     }
 }
 
-/// A job that waits outside the queue for a thread. Its wait counts as lateness like that of a queued job.
+/// A guard for a job that waits outside the queue, because its member already uses all the threads that it may. Its
+/// wait counts towards the pool's overload like that of a queued job.
 pub(super) struct HeldBack<'a>(&'a Shared, Instant);
 
 impl Drop for HeldBack<'_> {
@@ -145,16 +147,16 @@ impl Shared {
         }
     }
 
-    /// No code panics while it holds the lock, so a poisoned queue is still whole.
+    /// Locks the queue, ignoring poison. No code panics while it holds the lock, so the queue is always consistent.
     fn lock(&self) -> MutexGuard<'_, Queue> {
         self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// The time for which work was late.
+/// Adds up the time during which some job had waited for a thread longer than `WAIT_USUAL`.
 #[derive(Debug, Default)]
 struct OverloadTime {
-    /// The time up to which lateness is included in `total`.
+    /// The moment up to which overload is included in `total`, so that no time counts twice.
     counted: Option<Instant>,
     total: Duration,
 }
@@ -165,7 +167,8 @@ impl OverloadTime {
         self.counted = Some(now);
     }
 
-    /// The total lateness as of `now`, including that of a job that has waited since `eldest`.
+    /// The total time of overload as of `now`, including that caused by the oldest waiting job, which has waited since
+    /// `eldest`.
     fn total(&self, eldest: Option<Instant>, now: Instant) -> Duration {
         let late =
             eldest.map(|since| self.counted.map_or(since + WAIT_USUAL, |counted| counted.max(since + WAIT_USUAL)));
@@ -173,7 +176,8 @@ impl OverloadTime {
     }
 }
 
-/// How long a job may wait for earlier ones without counting as late. Where processors keep up, few wait at all.
+/// How long a job may wait for a thread before the pool counts as overloaded. Where processors keep up, few jobs wait
+/// at all.
 const WAIT_USUAL: Duration = Duration::from_millis(2);
 
 impl std::fmt::Debug for Queue {

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// The queues of clients `K`, with jobs `J`.
+/// A fair queue of jobs `J`, with one line for each client `K`.
 #[derive(Debug)]
 pub(super) struct Turns<K, J> {
     lines: BTreeMap<K, VecDeque<(u64, J)>>,

@@ -5,17 +5,19 @@
 
 use crrl::ed25519::{Point, Scalar};
 
-/// The table of one point.
+/// The precomputed multiples of one curve point, for multiplying it by scalars in digits of `BITS` bits.
 pub(super) struct Multiples<const BITS: usize>(Box<[Entry]>);
 
 /// A point of a table, aligned so that it fills exactly two cache lines.
 #[repr(align(64))]
 struct Entry(Point);
 
-/// A reference to a table entry, which is not loaded from memory yet, and its sign.
+/// One term of a scalar multiplication: a reference to a precomputed point, and its sign. The point is not loaded from
+/// memory yet.
 pub(super) struct Summand<'a> {
     point: &'a Point,
-    /// All ones if the point is subtracted. A branch on the sign would be mispredicted half of the time.
+    /// A mask of all ones if the point is subtracted, and zero otherwise. A branch on the sign would be mispredicted
+    /// half of the time.
     negation: u32,
 }
 
@@ -37,7 +39,7 @@ impl<const BITS: usize> Multiples<BITS> {
         Self(entries.into())
     }
 
-    /// At most [`Self::ROWS`] points whose sum is `factor` times the point.
+    /// The precomputed points, at most [`Self::ROWS`], whose signed sum is `factor` times this table's point.
     pub(super) fn summands(&self, factor: Scalar) -> impl Iterator<Item = Summand<'_>> {
         let (octets, mut carry) = (factor.encode(), 0);
         self.0.chunks(Self::ROW_LENGTH).enumerate().filter_map(move |(row, multiples)| {

@@ -1,8 +1,8 @@
 //! An Ed25519 key prepared for verifying many signatures.
 //!
-//! The rule is the library's: `S` is below the order, and `S B - k A` encodes to the bytes of `R`, without the cofactor
-//! (RFC 8032, 5.1.7). Implementations differ on keys that are encoded in an unusual way or lie outside the subgroup of
-//! prime order, so those are not prepared. All inputs are public, so nothing is constant-time.
+//! The rule is that of aws-lc-rs: `S` is below the order, and `S B - k A` encodes to the bytes of `R`, without the
+//! cofactor (RFC 8032, 5.1.7). Implementations differ on keys that are encoded in an unusual way or lie outside the
+//! subgroup of prime order, so those are not prepared. All inputs are public, so nothing is constant-time.
 
 use std::sync::LazyLock;
 
@@ -12,14 +12,14 @@ use sha2::{Digest as _, Sha512};
 
 use super::multiples::{Multiples, sum};
 
-/// A public key with the multiples of `-A`, for digits of `BITS` bits.
+/// An Ed25519 public key `A` with a table of multiples of `-A`, for scalars in digits of `BITS` bits.
 pub(super) struct PreparedKey<const BITS: usize> {
     octets: [u8; 32],
     opposite: Multiples<BITS>,
 }
 
 impl<const BITS: usize> PreparedKey<BITS> {
-    /// None unless the octets are the canonical encoding of a point of prime order.
+    /// Builds the table for a public key. `None` unless `octets` are the canonical encoding of a point of prime order.
     pub(super) fn new(octets: &[u8; 32]) -> Option<Self> {
         let point = Point::decode(octets)?;
         let is_usual = point.encode() == *octets && point.isneutral() == 0 && point.is_in_subgroup() != 0;

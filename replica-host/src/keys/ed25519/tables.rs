@@ -1,7 +1,7 @@
-//! A bounded set of prepared keys.
+//! A bounded set of Ed25519 keys with precomputed verification tables.
 //!
-//! Only a key that has fallen silent loses its table. So when more keys sign than there is space for, the rest go
-//! without, and no time is spent on tables that are evicted before they have paid.
+//! Only a key that has stopped signing loses its table. So when more keys sign than there is space for, the rest go
+//! without, and no time is spent on tables that are evicted before they have saved their cost.
 
 use std::collections::HashMap;
 use std::sync::atomic::AtomicU64;
@@ -10,7 +10,7 @@ use std::sync::{Arc, PoisonError, RwLock};
 
 use super::prepared_key::PreparedKey;
 
-/// A bounded map from keys to their tables. Times such as `now` are counted in verifications.
+/// A bounded map from public keys to their precomputed tables. Its clock, the parameter `now`, counts verifications.
 pub(super) struct Tables<const BITS: usize> {
     entries: RwLock<HashMap<[u8; 32], Entry<BITS>>>,
     keys_max: usize,
@@ -33,7 +33,8 @@ impl<const BITS: usize> Tables<BITS> {
         Some(Arc::clone(&entry.prepared))
     }
 
-    /// Drops the tables of silent keys, and calls `prepare` if there is space. Returns whether the key has a table now.
+    /// Drops the tables of keys that have stopped signing, and builds one for `key` with `prepare` if there is space.
+    /// Returns whether it has added that table.
     pub(super) fn offer(&self, key: &[u8; 32], now: u64, prepare: impl FnOnce() -> Option<PreparedKey<BITS>>) -> bool {
         let write = || self.entries.write().unwrap_or_else(PoisonError::into_inner);
         write().retain(|_, entry| now < *entry.used_at.get_mut() + IDLE_VERIFICATIONS_MAX);
@@ -55,5 +56,5 @@ impl<const BITS: usize> Tables<BITS> {
     }
 }
 
-/// A key loses its table once this many signatures of other keys were verified since its last one.
+/// A key loses its precomputed table once this many signatures of other keys were verified since its last one.
 pub(super) const IDLE_VERIFICATIONS_MAX: u64 = 32 << 10;

@@ -8,7 +8,8 @@ use tracing_subscriber::fmt::format::{DefaultFields, Writer};
 
 use super::printable;
 
-/// The message and the fields of an event as `tracing_subscriber` writes them, in one line.
+/// A formatter for `tracing_subscriber` that writes an event's message and fields as usual, but escaped to one line of
+/// bounded length.
 #[derive(Debug, Default)]
 pub struct OneLine(DefaultFields);
 

@@ -25,13 +25,14 @@ pub const PACKED: u8 = 127;
 /// The kind of the control message which says that its sender reads packed frames.
 pub const UNPACKS_NOTICE: u8 = 150;
 
-/// Offers packing on a connection whose other end takes control messages. The offer precedes the next frame that is
-/// written.
+/// Offers to replace repeated certificates by numbers on this connection. The other end must be one that accepts
+/// control messages. The offer is sent before the next frame that is written.
 pub fn offer<R, W>(reader: &mut FrameReader<R>, writer: &mut FrameWriter<W>) {
     begin(reader, writer, Announcement::Due);
 }
 
-/// Packs on this connection if the other end offers it. The answer precedes the next frame that is written then.
+/// Agrees to replace repeated certificates by numbers on this connection if the other end offers that. The answer to an
+/// offer is sent before the next frame that is written.
 pub fn accept<R, W>(reader: &mut FrameReader<R>, writer: &mut FrameWriter<W>) {
     begin(reader, writer, Announcement::AfterOffer);
 }
@@ -44,15 +45,16 @@ fn begin<R, W>(reader: &mut FrameReader<R>, writer: &mut FrameWriter<W>, announc
     writer.packing = Some(Packing { peer_unpacks, announcement, packer: Packer::default(), position: 0, bucket });
 }
 
-/// A token bucket: how many bytes of original frames may be sent packed now. The reader counts every frame that the
-/// writer counts, so the reader's bucket never holds less.
+/// A token bucket that bounds how far packed frames expand: it holds how many bytes of original frames may be sent
+/// packed now. The reader counts every frame that the writer counts, so the reader's bucket never holds less.
 #[derive(Clone, Copy, Debug)]
 struct Bucket(usize);
 
 impl Bucket {
     const FULL: Self = Self(UNPACKED_BYTES_MAX);
 
-    /// How many bytes of originals each byte on the wire earns. Ordinary envelopes expand three to six times.
+    /// How many bytes of unpacked frames each byte on the wire adds to the token bucket. Ordinary envelopes expand
+    /// three to six times when unpacked.
     ///
     /// Part of the link protocol, like the size of a full bucket: a reader with less would refuse a correct writer.
     const EXPANSION_MAX: usize = 32;
@@ -72,7 +74,7 @@ pub(super) struct Packing {
     peer_unpacks: Arc<AtomicBool>,
     announcement: Announcement,
     packer: Packer,
-    /// The packed bytes sent so far, by which certificates are numbered.
+    /// How many packed bytes were sent so far. A new certificate's number is its offset in that stream.
     position: u64,
     bucket: Bucket,
 }
@@ -85,7 +87,8 @@ enum Announcement {
 }
 
 impl Packing {
-    /// Appends this end's control message if it is due, and returns the frame as it is to be sent.
+    /// Returns `frame` as it is to be sent, packed if the other end can unpack. First appends to `before` the control
+    /// message that says that this end can unpack, if that is due.
     pub(super) fn prepare(&mut self, frame: Bytes, before: &mut impl bytes::BufMut) -> Bytes {
         let peer_unpacks = self.peer_unpacks.load(Ordering::Relaxed);
         if self.announcement == Announcement::Due || self.announcement == Announcement::AfterOffer && peer_unpacks {
@@ -101,7 +104,8 @@ impl Packing {
             return None;
         }
         let mut packed = Vec::new();
-        // Check the bucket before packing: packing changes the dictionary, so its result must be sent.
+        // Check the token bucket before packing. Packing adds certificates to the writer's dictionary, so a packed
+        // frame must be sent, or the reader would lack them.
         let rest = self.bucket.after_spending(content.len());
         let Some(rest) = rest.filter(|_| self.packer.pack(content, self.position, &mut packed)) else {
             self.bucket = self.bucket.after_earning(content.len().saturating_sub(1));
@@ -118,7 +122,7 @@ impl Packing {
 pub(super) struct Unpacking {
     peer_unpacks: Arc<AtomicBool>,
     unpacker: Unpacker,
-    /// The packed bytes received so far, by which certificates are numbered.
+    /// How many packed bytes were received so far. A new certificate's number is its offset in that stream.
     position: u64,
     bucket: Bucket,
 }

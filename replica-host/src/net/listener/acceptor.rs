@@ -18,11 +18,11 @@ pub struct Accepted {
     /// The certificate chain that the peer presented, its own certificate first; empty if it presented none. The peer
     /// holds the key of the first; nothing else has been checked.
     pub certificates: Vec<CertificateDer<'static>>,
-    /// The priority class in which the peer was admitted.
+    /// The rank that the peer's certificate gave it: member, client or stranger.
     pub standing: Priority,
 }
 
-/// Classifies the owner of a certificate.
+/// A function that ranks the owner of a client certificate as member, client or stranger.
 pub type Classifier = dyn Fn(&CertificateDer<'static>) -> Priority + Send + Sync;
 
 /// Admits the connections of one protocol. Several listeners may share it; clones are the same acceptor.
@@ -44,15 +44,16 @@ pub struct Acceptors {
     pub frontend: Option<Acceptor>,
 }
 
-/// Creates an acceptor for `connections_max` open connections, counted by address, and its receiving end. The queue has
-/// as many slots, so the consumer never limits the listener.
+/// Creates an acceptor for at most `connections_max` open connections, and the queue from which a server takes them.
+/// Peers are told apart by IP address. The queue has a slot for each connection, so a slow server never blocks the
+/// listener.
 #[must_use]
 pub fn acceptor(connections_max: usize) -> (Acceptor, mpsc::Receiver<Accepted>) {
     acceptor_with(PlaceLimits::of(connections_max), None)
 }
 
-/// An acceptor that classifies each peer's certificate before it grants a place. Connections of known peers are counted
-/// by key.
+/// Creates an acceptor that ranks each peer by its certificate before it admits the connection, and its queue. Members
+/// and clients are told apart by key, strangers by IP address.
 #[must_use]
 pub fn classifying_acceptor(limits: PlaceLimits, classify: Arc<Classifier>) -> (Acceptor, mpsc::Receiver<Accepted>) {
     acceptor_with(limits, Some(classify))
@@ -64,7 +65,8 @@ fn acceptor_with(limits: PlaceLimits, classify: Option<Arc<Classifier>>) -> (Acc
 }
 
 impl Acceptor {
-    /// Asks for a place among the open connections. Returns the outcome and the peer's priority.
+    /// Ranks the peer of a new connection, and decides whether the connection may stay open. Returns that decision and
+    /// the peer's rank.
     pub(super) fn enter(&self, peer: SocketAddr, certificates: &[CertificateDer<'static>]) -> (Admission, Priority) {
         let (priority, owner) = match (&self.classify, certificates.first()) {
             (None, _) => (Priority::Client, None),
@@ -78,8 +80,8 @@ impl Acceptor {
         (self.places.enter(Peer { priority, owner }), priority)
     }
 
-    /// Queues a connection for the consumer. The connection holds a place and the queue has a slot for each place, so
-    /// this fails only if the consumer is gone or has stalled.
+    /// Queues an admitted connection for its server. The queue has a slot for each connection that may be open, so this
+    /// returns false only if the server is gone or has stalled.
     pub(super) fn pass(&self, accepted: Accepted) -> bool {
         self.sender.try_send(accepted).is_ok()
     }
@@ -102,9 +104,9 @@ pub const FRONTEND_CONNECTIONS_MAX: usize = 1024;
 
 /// The bounds of the acceptor for frontends, and for members that fetch application data.
 pub const FRONTEND_PLACES: PlaceLimits = PlaceLimits {
-    // Strangers are told why they are refused, and leave.
+    // Peers with unknown certificates need few connections: they are only told why they are refused.
     strangers_max: 64,
-    // A frontend has one session for each group; several may share a certificate.
+    // A frontend has one session for each group, and several frontends may share a certificate.
     per_client_max: 128,
     // A member also fetches application data, over a few connections for each group.
     per_member_max: FRONTEND_CONNECTIONS_MAX / 4,

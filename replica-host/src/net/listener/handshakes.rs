@@ -120,8 +120,8 @@ fn pass_tls(stream: TlsStream<TcpStream>, peer: SocketAddr, shared: &Shared) {
     pass(acceptor, Accepted { socket: Socket::tls(stream, place), peer, certificates, standing: priority }, shared);
 }
 
-/// Asks the acceptor for a place, and counts the outcome. Returns the place and the peer's priority, or `None` if the
-/// acceptor is full.
+/// Asks the acceptor to admit a connection, and counts an eviction or a refusal. Returns the connection's slot and the
+/// peer's rank, or `None` if the acceptor is full.
 fn enter(
     acceptor: &Acceptor,
     peer: SocketAddr,

@@ -1,9 +1,10 @@
 //! Admission control: which connections of an acceptor stay open when there are too many.
 //!
-//! A place is granted once the peer is identified. Members rank above admitted frontends, and these above strangers,
-//! which have a few places in which to be told why they are refused. When no place is free, the peer of the lowest
-//! priority with the most connections loses its longest idle one. So no peer can lock others out by connecting first or
-//! often, and a peer that reconnects is not locked out by its own dead connection.
+//! Each open connection holds a *place*, which it gets once its peer is identified. Members rank above admitted
+//! frontends, and these above strangers, which have a few places in which to be told why they are refused. When no
+//! place is free, the peer of the lowest priority with the most connections loses its longest idle one. So no peer can
+//! lock others out by connecting first or often, and a peer that reconnects is not locked out by its own dead
+//! connection.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr};
@@ -22,13 +23,13 @@ use crate::tls::Spki;
 pub enum Priority {
     /// An unknown peer.
     Stranger,
-    /// A peer that is served here.
+    /// A known client, such as an admitted frontend.
     Client,
     /// A member of a group, or a node that the application ranks with them.
     Member,
 }
 
-/// A peer, as the unit by which connections are counted.
+/// A peer's rank and identity. Limits and evictions apply to all connections of one such peer together.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Peer {
     pub(super) priority: Priority,
@@ -45,7 +46,7 @@ pub(super) enum Owner {
     Address(IpAddr),
 }
 
-/// The bounds of an acceptor.
+/// The bounds on the open connections of one protocol, in total and for each peer.
 #[derive(Clone, Copy, Debug)]
 pub struct PlaceLimits {
     /// Connections that may be open.
@@ -56,12 +57,13 @@ pub struct PlaceLimits {
     pub per_client_max: usize,
     /// The most open connections of one member.
     pub per_member_max: usize,
-    /// If no peer has more connections than the newcomer, only a connection that has been idle this long is evicted.
+    /// When all slots are taken and no peer has clearly more connections than a newcomer of the same rank, the newcomer
+    /// may evict only a connection that has been idle this long.
     pub idle_after: Duration,
 }
 
 impl PlaceLimits {
-    /// A bound on the total only.
+    /// Limits that bound only the total number of connections, and no single peer.
     pub(super) const fn of(connections_max: usize) -> Self {
         Self {
             connections_max,
@@ -80,7 +82,7 @@ pub(super) struct Places {
     taken: Mutex<BTreeMap<Peer, Vec<Arc<Presence>>>>,
 }
 
-/// One connection's place among those that an acceptor allows. Freed when dropped.
+/// One connection's slot among the open connections that an acceptor allows. Freed when dropped.
 #[derive(Debug)]
 pub(super) struct Place {
     places: Arc<Places>,
@@ -99,12 +101,12 @@ pub(super) struct Presence {
     writer: AtomicWaker,
 }
 
-/// The outcome of a new connection's request for a place.
+/// Whether a new connection may stay open.
 #[derive(Debug)]
 pub(super) enum Admission {
-    /// The connection got a free place.
+    /// The connection is admitted into a free slot.
     Free(Place),
-    /// The connection got the place of an evicted one.
+    /// The connection is admitted, and another was evicted for it.
     AfterEviction(Place),
     /// The connection is refused.
     Full,
@@ -115,7 +117,8 @@ impl Places {
         Arc::new(Self { limits, taken: Mutex::default() })
     }
 
-    /// Finds a place for a new connection of `peer`, evicting another connection if necessary.
+    /// Decides whether a new connection of `peer` may stay open, and evicts another connection if that is needed and
+    /// allowed.
     pub(super) fn enter(self: &Arc<Self>, peer: Peer) -> Admission {
         let mut taken = self.lock();
         let evicted = match self.choose_eviction(&taken, &peer) {
@@ -152,7 +155,8 @@ impl Places {
             return Eviction::Nobody;
         }
         let Some(lowest) = taken.keys().next().map(|other| other.priority) else { return Eviction::Impossible };
-        // Members can be malicious too: beyond the places that they need, they rank as clients.
+        // Members can be malicious too. So a member with more than `PREFERRED_PLACES_MAX` connections loses its
+        // priority over clients.
         if lowest.min(peer.priority) > Priority::Stranger
             && let Some((busiest, places)) = taken.iter().max_by_key(|(_, places)| places.len())
             && busiest.priority == Priority::Member
@@ -168,7 +172,8 @@ impl Places {
         else {
             return Eviction::Impossible;
         };
-        // A difference of one must not make peers evict each other for ever.
+        // Among peers of equal rank, evict only from one that has at least two connections more than the newcomer. With
+        // a difference of one, peers would evict each other for ever.
         if lowest < peer.priority || most >= own + 2 {
             return Eviction::Of(busiest.clone());
         }
@@ -188,7 +193,7 @@ impl Places {
     }
 }
 
-/// The peer that has to give up a place.
+/// Which peer, if any, must lose a connection so that a new one can be admitted.
 enum Eviction {
     Nobody,
     Of(Peer),
@@ -228,7 +233,7 @@ impl Owner {
 }
 
 impl Presence {
-    /// Notes that something was received.
+    /// Notes that the connection has just received bytes, which resets its idle time.
     pub(super) fn touch(&self) {
         self.last_read_ms.store(now_ms(), Ordering::Relaxed);
     }
@@ -269,7 +274,8 @@ fn now_ms() -> u64 {
 /// each of several groups.
 const PREFERRED_PLACES_MAX: usize = 32;
 
-/// When an idle connection may be evicted: after twice as long as a live frontend is ever silent.
+/// How long a connection must have been idle before a peer of equal rank may evict it: twice as long as a live frontend
+/// is ever silent.
 const IDLE_AFTER: Duration = Duration::from_secs(10);
 
 #[cfg(test)]

@@ -12,8 +12,8 @@ use tokio_util::sync::CancellationToken;
 use super::places::{Half, Place};
 use crate::tls::ConnectionBinding;
 
-/// An accepted connection. It holds a place at its acceptor until it is dropped or evicted. After an eviction it fails
-/// like a connection that broke.
+/// An accepted connection. It counts towards its acceptor's limits until it is dropped or evicted. After an eviction it
+/// fails like a connection that broke.
 #[derive(Debug)]
 pub struct Socket {
     stream: Stream,

@@ -1,11 +1,11 @@
 //! The order in which waiting batches reach the journal. The disk thread and the simulator share it.
 //!
-//! A vote needs only the bodies of its own batch. So it overtakes the requests that have come since, and shares its
-//! commit with few of them. Everything else keeps its place. A STATUS overtakes nothing, so no request waits longer
-//! than until the next STATUS.
+//! A vote needs only the requests of the proposal that it is for. So it overtakes the client requests that have come
+//! since, and shares its commit with few of them. Everything else keeps its place. The periodic STATUS message
+//! overtakes nothing, so no request waits longer than until the next STATUS.
 //!
-//! Recovery does not depend on whether a body precedes a decision that does not name it: a checkpoint's mark writes
-//! bodies again after such decisions too.
+//! Recovery does not depend on whether a request's record precedes a decision that does not name it: at a checkpoint,
+//! pending requests are written again after such decisions too.
 
 #[cfg(test)]
 mod tests;
@@ -22,22 +22,23 @@ use crate::journal::limits::COMMIT_REQUESTS_BYTES_MAX;
 pub(super) enum Kind {
     /// Requests of clients, and answers to them.
     Requests,
-    /// The record of a decision, for which nothing waits.
+    /// Only the record of a decision, with no action that waits for it.
     Decision,
-    /// A step of an instance. Overtakes the requests that it does not name.
+    /// A proposal, vote or delivery of an instance. It overtakes the waiting client requests that its instance does not
+    /// order.
     Voting,
     /// Any other batch. Overtakes nothing.
     Barrier,
 }
 
-/// The batches that wait for a commit.
+/// The batches of journal records that wait for a commit. Votes overtake the client requests that they do not need.
 #[derive(Debug)]
 pub struct CommitQueue<T> {
     kind_of: fn(&Batch<T>) -> Kind,
     /// The batches that the next commit takes in any case.
     due: VecDeque<Batch<T>>,
     is_urgent: bool,
-    /// Batches of requests, which follow those in `due` as far as a commit has room.
+    /// The waiting batches of client requests. A commit takes them after those in `due`, as far as it has room.
     requests: VecDeque<Batch<T>>,
     bytes: usize,
     /// The requests that the proposals of open instances name.
@@ -46,8 +47,9 @@ pub struct CommitQueue<T> {
 }
 
 impl CommitQueue<Vec<Action>> {
-    /// A queue whose commits hold at most `requests_bytes_max` bytes of requests that no record names, or else one
-    /// batch of them.
+    /// A queue in which a commit takes along at most `requests_bytes_max` bytes of client requests that none of its
+    /// other records needs. A commit for which no vote or message waits takes at least one batch of requests, however
+    /// large.
     #[must_use]
     pub fn new(requests_bytes_max: usize) -> Self {
         Self::with_kinds(kind_of_actions, requests_bytes_max)
@@ -61,7 +63,8 @@ impl Default for CommitQueue<Vec<Action>> {
 }
 
 impl<T> CommitQueue<T> {
-    /// A queue that knows nothing of what waits for the records, and so keeps their order.
+    /// A queue in which no batch overtakes another, for callers whose batches do not hold [`Action`]s that it could
+    /// classify.
     pub(super) fn in_order(requests_bytes_max: usize) -> Self {
         let kind_of = |batch: &Batch<T>| match batch.records.iter().all(|it| matches!(it, Record::Body(_))) {
             true if !batch.records.is_empty() => Kind::Requests,
@@ -89,7 +92,8 @@ impl<T> CommitQueue<T> {
         self.is_urgent |= kind != Kind::Decision;
     }
 
-    /// Takes the first batch if it has no records, and so needs no commit. No commit may be in progress.
+    /// Takes the actions of the first batch if that has no records, and so needs no commit. Must not be called while a
+    /// commit is in progress.
     pub fn pop_free(&mut self) -> Option<T> {
         let queue = if self.due.is_empty() { &mut self.requests } else { &mut self.due };
         queue.front().filter(|batch| batch.records.is_empty())?;
@@ -122,17 +126,19 @@ impl<T> CommitQueue<T> {
         self.due.iter().chain(&self.requests)
     }
 
-    /// How many batches wait, and the bytes of their bodies.
+    /// How many batches wait, and the total size of the client requests in them.
     pub(super) fn size(&self) -> (usize, usize) {
         (self.due.len() + self.requests.len(), self.bytes)
     }
 
-    /// Whether the next commit may be delayed: only acknowledgements wait for it, and it is not full.
+    /// Whether the next commit may be delayed to share its sync: only acknowledgements to clients wait for it, and it
+    /// is not full.
     pub(super) const fn can_wait(&self) -> bool {
         !self.is_urgent && self.bytes < self.requests_bytes_max
     }
 
-    /// How many of the oldest waiting batches of requests must precede this record.
+    /// How many of the oldest waiting batches of client requests must reach the journal before `record`, because they
+    /// hold requests that it refers to.
     fn requests_needed_by(&mut self, record: &Record) -> usize {
         match record {
             Record::Proposed(propose) => {
@@ -141,7 +147,8 @@ impl<T> CommitQueue<T> {
                 self.proposed.insert(propose.instance, (propose.epoch, named));
                 needed
             }
-            // The bodies of a bound batch can come between the proposal and the vote.
+            // A vote needs its proposal's requests too. For a batch that a leader change has carried over, they can
+            // arrive between the proposal and the vote. If the proposal is unknown, the vote overtakes nothing.
             Record::Voted(vote) => match self.proposed.get(&vote.instance) {
                 Some((epoch, named)) if *epoch == vote.epoch => self.requests_through(named),
                 _ => self.requests.len(),

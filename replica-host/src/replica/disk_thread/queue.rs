@@ -1,4 +1,5 @@
-//! The path of a replica's batches to the effects task: through the disk thread, or past it.
+//! Carries a replica's batches of actions to the effects task, which performs them: through the disk thread, or past
+//! it.
 //!
 //! A batch without records needs the disk thread only to stay behind earlier ones. If all of those have arrived, it
 //! goes straight to the effects task. That saves a delivery the trip to another thread and back.
@@ -14,9 +15,10 @@ use super::Batch;
 #[derive(Debug)]
 pub(crate) struct BatchSender<T> {
     disk: mpsc::Sender<Batch<T>>,
-    /// The effects task's queue. Weak, so that the effects task ends with the disk thread.
+    /// The queue of the task that performs the actions. The sender is weak, so that this queue closes, and that task
+    /// ends, when the disk thread ends.
     effects: mpsc::WeakSender<T>,
-    /// How many batches were sent and not yet received.
+    /// How many batches were sent and have not yet reached the task that performs their actions.
     in_flight: Arc<AtomicUsize>,
 }
 
@@ -31,7 +33,8 @@ pub(crate) struct BatchReceiver<T> {
 #[derive(Debug)]
 pub(crate) struct Ended;
 
-/// Joins the input of a disk thread with both ends of its output.
+/// Builds the two ends of the path through a disk thread. `disk` is the thread's input. `effects` and `durable` are the
+/// sending and the receiving end of its output.
 pub(crate) fn batch_queue<T>(
     disk: mpsc::Sender<Batch<T>>,
     effects: mpsc::WeakSender<T>,
@@ -50,7 +53,8 @@ impl<T> BatchSender<T> {
         self.disk.send(batch).await.map_err(|_| Ended)
     }
 
-    /// Passes a last batch to the disk thread, if there is capacity for it.
+    /// Passes a batch to the disk thread without waiting, and drops it if the queue is full. For the last records of a
+    /// replica that ends.
     pub(crate) fn try_send(&self, batch: Batch<T>) {
         self.in_flight.fetch_add(1, Ordering::AcqRel);
         drop(self.disk.try_send(batch));
@@ -66,7 +70,7 @@ impl<T> From<mpsc::Sender<Batch<T>>> for BatchSender<T> {
 }
 
 impl<T> BatchReceiver<T> {
-    /// The actions of the next released batch. Cancel-safe.
+    /// The actions of the next batch whose records are durable. Cancel-safe.
     pub(crate) async fn recv(&mut self) -> Option<T> {
         let actions = self.durable.recv().await?;
         self.in_flight.fetch_sub(1, Ordering::AcqRel);

@@ -1,7 +1,7 @@
 //! The task that owns the application: it executes decisions, takes checkpoints, and keeps the application's timers.
 //!
-//! The executor follows the effects task at a bounded distance, so a replica goes on voting and acknowledging while it
-//! executes.
+//! The executor may lag behind the effects task, which sends the replica's messages, by a bounded amount. So a replica
+//! goes on voting and acknowledging while it executes.
 
 use std::sync::Arc;
 
@@ -14,14 +14,15 @@ use crate::application::Application;
 use crate::replica::checkpointing::{Checkpointing, PendingCheckpoint};
 use crate::replica::progress::Progress;
 
-/// What the effects task passes to the executor.
+/// A unit of work for the executor, the task that owns the application.
 pub(in crate::replica) enum Job {
-    /// An action to execute, with the time until which the execution of its batch counts as
-    /// [timely](super::timeliness).
+    /// An action to execute. For a delivery, the time says until when the execution counts as [in step with the
+    /// group](super::timeliness).
     Perform(Action, Option<std::time::Instant>),
-    /// An ACCEPT for this instance waits until the application has been told.
+    /// Tell the application that this replica is about to send its ACCEPT for this instance. The vote waits for the
+    /// reply on the channel.
     Accepting(InstanceId, oneshot::Sender<()>),
-    /// The application's deadline may have moved.
+    /// Do nothing but read the application's deadline again, which may have moved.
     Wake,
 }
 
@@ -39,7 +40,7 @@ pub(in crate::replica) struct Executor<A: Application> {
     pub progress: Progress,
     /// The replica's queue for its own events.
     pub own: mpsc::Sender<Event>,
-    /// Takes the bodies that the replica is to submit in its own name.
+    /// The queue for request bodies that the replica shall submit in its own name.
     pub requests: mpsc::Sender<Vec<Bytes>>,
 }
 
@@ -62,7 +63,8 @@ impl Jobs {
         self.sender.send((job, permit)).ok()
     }
 
-    /// Wakes an idle executor.
+    /// Makes the executor read the application's deadline again if it is idle. A busy executor does that after each job
+    /// anyway.
     pub(in crate::replica) fn wake(&self) {
         if let Ok(permit) = Arc::clone(&self.room).try_acquire_many_owned(JOB_BYTES_MIN as u32)
             && self.room.available_permits() == UNEXECUTED_BYTES_MAX - JOB_BYTES_MIN
@@ -137,8 +139,9 @@ impl<A: Application> Executor<A> {
         Ok(())
     }
 
-    /// Passes request bodies to the effects task, or drops them if its queue is full. Waiting could deadlock with that
-    /// task, which drops excess requests anyway, and timers fire again.
+    /// Passes request bodies to the effects task for submission, or drops them if its queue is full. Waiting could
+    /// deadlock, because that task also waits for the executor. It drops excess requests anyway, and the application's
+    /// timers fire again.
     fn request(&self, bodies: Vec<Bytes>) {
         if !bodies.is_empty() {
             drop(self.requests.try_send(bodies));

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use mod_smart::{Action, InstanceId, Statement};
 
-/// The recent votes of this replica.
+/// The times of this replica's recent votes, which tell whether it executes a batch in step with the group.
 #[derive(Debug)]
 pub(in crate::replica) struct Timeliness {
     /// When this replica last voted in each instance that is not delivered yet.
@@ -16,19 +16,21 @@ pub(in crate::replica) struct Timeliness {
     /// The last instance in which this replica had voted before its start. Votes up to there are repetitions.
     repeated: InstanceId,
     awake: Instant,
-    /// Votes before this time do not count, because their messages may have waited while the effects task was held up.
+    /// Votes before this time do not make an execution timely. The task that sends votes was stalled, so they may
+    /// answer messages that had waited for long.
     backlog_until: Instant,
 }
 
 impl Timeliness {
-    /// The state for a replica that starts by performing `resends`.
+    /// The initial state for a replica that has just started. `resends` are the actions that it repeats from before the
+    /// restart, whose votes are not fresh.
     pub(in crate::replica) fn after(resends: &[Action], now: Instant) -> Self {
         let repeated = resends.iter().filter_map(voted_in).max().unwrap_or_default();
         Self { voted: BTreeMap::new(), repeated, awake: now, backlog_until: now }
     }
 
     /// Notes that the effects task is running, which it does at least once a second unless the application or the
-    /// system holds it up.
+    /// system holds it up. After a longer gap, votes are not counted as fresh for a while.
     pub(super) fn wake(&mut self, now: Instant) {
         let gap = now.saturating_duration_since(std::mem::replace(&mut self.awake, now));
         if gap > DELAY_MAX {
@@ -71,7 +73,8 @@ const fn voted_in(action: &Action) -> Option<InstanceId> {
     }
 }
 
-/// The longest time from a vote to a timely execution, and between two turns of a task that is not held up.
+/// The longest time after this replica's vote at which a batch's execution still counts as in step with the group. A
+/// longer gap between two runs of the effects task counts as a stall.
 const DELAY_MAX: Duration = Duration::from_secs(3);
 
 /// A backlog of messages is assumed to last as long as the stall that caused it, but no longer than this, because the

@@ -1,13 +1,13 @@
 //! Counts the state transfers that a replica needs in a row (docs/internals/recovery.md#state-transfer).
 //!
-//! Each transfer brings a recent state, so a replica that lives on transfers never seems far behind. The consensus does
-//! not use the count. The status does, and an ordering node refuses Broadcast while transfers repeat.
+//! Each transfer brings a recent state, so a replica that advances only by transfers never seems far behind. The
+//! consensus does not use the count. The status does, and an ordering node refuses Broadcast while transfers repeat.
 
 use std::time::{Duration, Instant};
 
 use mod_smart::{Action, Replica};
 
-/// Counts the states that were installed since the replica last showed that it follows the decisions.
+/// Counts the state transfers since the replica last showed that it keeps up with the group by executing decisions.
 #[derive(Debug, Default)]
 pub(super) struct Transfers {
     in_a_row: u64,
@@ -28,7 +28,8 @@ impl Transfers {
         self.in_a_row
     }
 
-    /// Updates the count from the replica's new actions, and from how far it is after them.
+    /// Updates the count of consecutive state transfers from the replica's latest actions, and from whether it has
+    /// caught up.
     pub(super) fn follow(&mut self, replica: &Replica, actions: &[Action]) {
         for action in actions {
             match action {
@@ -42,8 +43,8 @@ impl Transfers {
         }
     }
 
-    /// Resets the count once the replica has caught up and stayed so. A checkpoint resets it too, but an idle group
-    /// reaches none.
+    /// Resets the count of consecutive state transfers if the replica is level with the group some time after the last
+    /// one. Taking a checkpoint resets the count too, but an idle group reaches no checkpoint.
     fn note_position(&mut self, now: Instant, position: Position) {
         match position {
             Position::Transferring => self.ran_at = Some(now),
@@ -65,8 +66,8 @@ impl Position {
     }
 }
 
-/// How long after a transfer the replica must be level with the group before the count is reset. Right after one it may
-/// seem level only because it has not heard yet how far the others are.
+/// How long after a state transfer a replica that is level with the group counts as caught up. Right after a transfer
+/// it may seem level only because it has not heard yet how far the others are.
 const RESET_AFTER: Duration = Duration::from_secs(5);
 
 #[cfg(test)]
