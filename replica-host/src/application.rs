@@ -1,5 +1,7 @@
 //! What an application implements to be replicated.
 
+pub(crate) mod status;
+
 use std::fmt::Debug;
 
 use bytes::Bytes;
@@ -8,8 +10,8 @@ use mod_smart::checkpoint::Snapshot;
 use mod_smart::{Answer, Decision, Digest, Event, InstanceId, Request, RequestId, Sealed, Tentative};
 use tokio::time::Instant;
 
+use self::status::ReplicaStatus;
 use crate::fault::HostFault;
-use crate::replica::task::ReplicaStatus;
 
 /// A deterministic state machine behind the total order.
 ///

@@ -10,7 +10,6 @@ use tokio::sync::mpsc;
 use crate::checkpoint::CheckpointError;
 use crate::disk::DiskError;
 use crate::journal::JournalError;
-use crate::replica::disk_thread::DiskFault;
 
 /// A failure of the disk, the journal or a task, after which the replica must stop.
 #[derive(Debug, thiserror::Error)]
@@ -32,6 +31,20 @@ pub enum HostFault {
     /// The named task, which must run as long as the replica, has ended.
     #[error("the {0} task ended")]
     Ended(&'static str),
+}
+
+/// Why the disk thread has failed. The replica must stop.
+#[derive(Debug, thiserror::Error)]
+pub enum DiskFault {
+    /// The journal could not be written.
+    #[error("the journal could not be written, so this replica must stop: {0}")]
+    Journal(#[from] JournalError),
+    /// The thread could not be started.
+    #[error("the disk thread could not be started: {0}")]
+    Start(#[source] std::io::Error),
+    /// The thread ended by a panic.
+    #[error("the disk thread panicked")]
+    Panicked,
 }
 
 /// Why a replica has not started. `E` is the error of the function that makes the application.

@@ -25,6 +25,7 @@ pub mod net;
 pub mod replica;
 pub mod session_number;
 pub mod settings;
+mod sockets;
 pub mod stages;
 #[cfg(test)]
 mod test_keys;

@@ -2,6 +2,7 @@
 
 #[cfg(feature = "subscriber")]
 pub mod library_pace;
+pub mod ongoing;
 pub mod output;
 pub mod pace;
 pub mod panics;

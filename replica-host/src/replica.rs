@@ -49,13 +49,14 @@ use self::disk_thread::commit_queue::CommitQueue;
 use self::disk_thread::queue::batch_queue;
 use self::disk_thread::{DiskMetrics, DiskThread};
 use self::effects::executor::{Executor, Jobs};
-use self::effects::{Inputs, Performer};
+use self::effects::{EffectsTask, Inputs};
 use self::inbound::Inbound;
 use self::misbehaviour::MisbehaviourCounts;
 use self::observation::{Observer, ProtocolMetrics};
 use self::own_requests::OwnRequests;
 use self::own_votes::{LostVotesMarker, VoteGuard};
 use self::progress::Progress;
+pub use self::recovery::CHECKPOINTS;
 use self::recovery::{Form, Recovery, Restored};
 use self::serving::{DamageSeen, Serving};
 use self::task::distances::RoundTripUpdater;
@@ -273,7 +274,7 @@ async fn launch<A: Application, E: From<A::Fault>>(
         own: own_events,
         requests: requested,
     };
-    let performer = Performer {
+    let effects_task = EffectsTask {
         me,
         vote_key: setup.vote_key,
         mesh: mesh.clone(),
@@ -294,11 +295,12 @@ async fn launch<A: Application, E: From<A::Fault>>(
     }
     let (orphan_sender, orphans) = mpsc::channel(1);
     let bodies = bodies.unwrap_or_else(|| mpsc::channel(1).1);
-    faults.spawn_vital("effects", Stage::Perform.follow(performer.run(Inputs { durable, requests, orphans, bodies })));
+    faults
+        .spawn_vital("effects", Stage::Perform.follow(effects_task.run(Inputs { durable, requests, orphans, bodies })));
     faults.spawn_vital("execution", Stage::Perform.follow(execute(executor, faults.clone())));
 
-    let (retreat, damage) = (VoterWithdrawal::new(me, view.clone()), Arc::clone(&handle.damage));
-    let vote_guard = VoteGuard { votes, retreat, lost_votes, damage, faults: faults.clone() };
+    let (withdrawal, damage) = (VoterWithdrawal::new(me, view.clone()), Arc::clone(&handle.damage));
+    let vote_guard = VoteGuard { votes, withdrawal, lost_votes, damage, faults: faults.clone() };
     let links = mesh.clone();
     let send_early = move |message: Message| links.send_others(&message.encode());
     let outbox = Outbox { send_early, batches, deferred, orphans: orphan_sender, no_ops, vote_guard };
@@ -336,9 +338,6 @@ async fn report_disk<F: From<HostFault>>(thread: DiskThread, faults: Faults<F>) 
         faults.report(HostFault::from(fault).into());
     }
 }
-
-/// The folder of checkpoints, within [`ReplicaSetup::dir`].
-pub const CHECKPOINTS: &str = "checkpoints";
 
 /// The capacity of the queue of local instructions for the application, and of the queue of requests that the
 /// application submits.

@@ -11,6 +11,7 @@
 //! needed. So dead chunks at most double the space that a state takes, and moving live ones at most doubles the writes.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use mod_smart::checkpoint::{ChunkedState, Manifest};
@@ -19,6 +20,7 @@ use mod_smart::limits::{STATE_CHUNK_BYTES, STATE_CHUNKS_MAX};
 use mod_smart::{Digest, InstanceId};
 
 use super::file::{HEAD_BYTES, OVERHEAD_BYTES};
+use crate::disk::{DiskError, DiskFile};
 
 /// The digests and the storage locations of a state's chunks, in the order of the state.
 #[derive(Debug)]
@@ -27,6 +29,13 @@ pub(super) struct Layout {
     pub(super) places: Vec<Place>,
     /// The size of the state's own file, and of each file that it takes chunks from.
     pub(super) files: BTreeMap<InstanceId, u64>,
+}
+
+/// The open file of a stored state, and where the state's chunks are. The content was verified once.
+#[derive(Clone, Debug)]
+pub(super) struct StateFile {
+    pub(super) file: Arc<dyn DiskFile>,
+    pub(super) layout: Arc<Layout>,
 }
 
 /// The location of a chunk: the checkpoint whose file holds it, and the byte range in that file.
@@ -115,6 +124,18 @@ impl Layout {
         offered.retain(|_, place| files.contains_key(&place.file));
         (offered, files)
     }
+}
+
+/// Reads chunk `index` of a state from the file that holds it. `None` if the file is too short or the chunk's digest
+/// does not match.
+pub(super) fn read_verified(file: &dyn DiskFile, layout: &Layout, index: u32) -> Result<Option<Vec<u8>>, DiskError> {
+    let place = layout.places[index as usize];
+    if place.offset.saturating_add(place.bytes.into()) > file.len()? {
+        return Ok(None);
+    }
+    let mut chunk = vec![0; place.bytes as usize];
+    file.read_at(place.offset, &mut chunk)?;
+    Ok(layout.manifest.has(index, &chunk).then_some(chunk))
 }
 
 const ENTRY_BYTES: usize = 32 + 8 + 8 + 4;

@@ -1,21 +1,24 @@
-//! Reads stored states and certificates, and verifies them.
+//! Opens a checkpoint store: reads the stored states and certificates, and verifies them.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use mod_smart::checkpoint::{ChunkedState, Manifest, StableCheckpoint, join_pieces, split_chunks};
 use mod_smart::codec::Reader;
-use mod_smart::{Digest, InstanceId};
+use mod_smart::{Digest, GroupId, InstanceId};
 
+use super::error::{CheckpointError, DamagedFile};
 use super::file::{self, Content, Defect, Extent, Kind, StateSource, Unusable, Version};
-use super::layout::{Layout, TABLE_BYTES_MAX};
-use super::{CONTENT_BYTES_MAX, Checkpoint, CheckpointError, CheckpointStore, DamagedFile, Found, StateFile, lock};
-use crate::disk::{DiskError, DiskFile, unknown_format};
+use super::layout::{Layout, StateFile, TABLE_BYTES_MAX, read_verified};
+use super::retention::KEPT;
+use super::state::{CONTENT_BYTES_MAX, Checkpoint, Found, Opened};
+use super::store::{CheckpointStore, lock};
+use crate::disk::Disk;
 
 /// The form in which the caller wants a stored state.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Loading {
+enum Loading {
     /// Return the state in one buffer.
     Whole,
     /// Return each chunk in a buffer of its own, if the state is stored as a list of chunks.
@@ -24,6 +27,72 @@ pub(super) enum Loading {
 }
 
 impl CheckpointStore {
+    /// Opens the store and reads the newest checkpoint.
+    ///
+    /// # Errors
+    /// The disk fails, or the checkpoints are another group's or a later release's. A damaged checkpoint is no error.
+    pub fn open(disk: Arc<dyn Disk>, group: GroupId) -> Result<(Self, Opened), CheckpointError> {
+        Self::load(disk, group, Loading::Whole).map(|(store, opened, _)| (store, opened))
+    }
+
+    /// Like [`CheckpointStore::open`], but returns the application's snapshot as a list of buffers (pieces), and leaves
+    /// it empty in the checkpoint. Under `Chunking::ByPiece` each chunk has its own buffer, which the store shares
+    /// until the next saving. So a piece that the application keeps is not hashed again, nor read again for a state
+    /// transfer.
+    ///
+    /// # Errors
+    /// The disk fails, or the checkpoints are another group's or a later release's.
+    pub fn open_shared(disk: Arc<dyn Disk>, group: GroupId) -> Result<(Self, Opened, Vec<Bytes>), CheckpointError> {
+        Self::load(disk, group, Loading::Pieces)
+    }
+
+    fn load(
+        disk: Arc<dyn Disk>,
+        group: GroupId,
+        loading: Loading,
+    ) -> Result<(Self, Opened, Vec<Bytes>), CheckpointError> {
+        let (changing, kept, hashed, initial) = Default::default();
+        let store = Self { disk, group, changing, kept, hashed, initial, outgrown: Mutex::new(None) };
+        let (mut opened, mut pieces) = (Opened::default(), Vec::new());
+        for instance in store.on_disk(Kind::Certificate)?.into_iter().rev() {
+            match store.classify(Kind::Certificate, instance, store.load_certificate(instance))? {
+                Ok(certificate) => drop(store.kept().certificates.insert(instance, certificate)),
+                Err(damaged) => opened.damaged.push(damaged),
+            }
+        }
+        for (newer, instance) in store.on_disk(Kind::State)?.into_iter().rev().enumerate() {
+            if !store.kept().would_keep_older(instance) {
+                continue;
+            }
+            let loaded = match opened.newest {
+                None => store.load_newest(instance, loading).map(|(state, found)| (state, Some(found))),
+                Some(_) => store.load_state(instance, Loading::Verify).map(|(state, ..)| (state, None)),
+            };
+            // An old file may be kept only because newer states reuse its chunks. The files that its own state needs
+            // may then be deleted already, which is no damage.
+            let is_only_donor = matches!(loaded, Err(Unusable::Defect(Defect::Chunk { .. })))
+                && newer >= KEPT
+                && !store.kept().certificates.contains_key(&instance);
+            match store.classify(Kind::State, instance, loaded)? {
+                Ok((state, found)) => {
+                    if let Some(found) = found {
+                        (opened.newest, pieces) = (Some(found.0), found.1);
+                    }
+                    store.kept().states.insert(instance, state);
+                }
+                Err(_) if is_only_donor => {}
+                Err(damaged) => opened.damaged.push(damaged),
+            }
+        }
+        if let Some(newest) = &mut opened.newest {
+            let kept = store.kept();
+            newest.stable = kept.newest_stable().or(kept.certificates.values().next_back()).cloned();
+            let older = kept.states.range(..newest.checkpoint.instance);
+            newest.older = older.map(|(instance, state)| (*instance, state.layout.manifest.clone())).collect();
+        }
+        Ok((store, opened, pieces))
+    }
+
     /// Finds the chunks with these digests in the stored states and in the application's initial state, so that a state
     /// transfer need not fetch them. Chunks that are still in memory are shared, not copied. The others are read and
     /// verified, and left out if that fails.
@@ -72,7 +141,7 @@ impl CheckpointStore {
             Err(_) if !is_kept => return Some(Ok(Ok(0))),
             // A state that differs from the quorum's is reported elsewhere, where the checkpoint votes are compared.
             Err(Unusable::Defect(Defect::NotTheQuorums)) => return Some(Ok(Ok(bytes))),
-            Err(Unusable::Defect(Defect::Chunk { file, .. })) => _ = kept.spoiled.insert(*file),
+            Err(Unusable::Defect(Defect::Chunk { file, .. })) => _ = kept.damaged_files.insert(*file),
             _ => {}
         }
         Some(self.classify(kind, instance, loaded.map(|()| bytes)))
@@ -80,7 +149,7 @@ impl CheckpointStore {
 
     /// Reads and verifies a stored state. Returns its file, origin and format, and the buffers whose concatenation is
     /// the state. With [`Loading::Verify`] the buffers may be left out.
-    pub(super) fn load_state(
+    fn load_state(
         &self,
         instance: InstanceId,
         loading: Loading,
@@ -137,7 +206,7 @@ impl CheckpointStore {
 
     /// Loads the state that recovery starts from. With [`Loading::Pieces`] the application's snapshot is returned
     /// separately, and is empty in the checkpoint.
-    pub(super) fn load_newest(
+    fn load_newest(
         &self,
         instance: InstanceId,
         loading: Loading,
@@ -153,7 +222,7 @@ impl CheckpointStore {
         Ok((state, (Found { checkpoint, manifest, origin, stable: None, older: Vec::new() }, pieces)))
     }
 
-    pub(super) fn load_certificate(&self, instance: InstanceId) -> Result<StableCheckpoint, Unusable> {
+    fn load_certificate(&self, instance: InstanceId) -> Result<StableCheckpoint, Unusable> {
         let content = Kind::Certificate.read(&*self.disk, self.group, instance, CERTIFICATE_BYTES_MAX, Extent::All)?;
         let mut reader = Reader::new(content.bytes);
         let stable = StableCheckpoint::decode(&mut reader)?;
@@ -163,36 +232,6 @@ impl CheckpointStore {
         }
         Ok(stable)
     }
-
-    /// Sorts the failure to load a checkpoint file. A defective file gives the inner error, which the replica survives.
-    /// A failing disk, or a file of another group or a later release, gives the outer error.
-    pub(super) fn classify<T>(
-        &self,
-        kind: Kind,
-        instance: InstanceId,
-        loaded: Result<T, Unusable>,
-    ) -> Result<Result<T, DamagedFile>, CheckpointError> {
-        let file = kind.name(instance);
-        match loaded {
-            Ok(loaded) => Ok(Ok(loaded)),
-            Err(Unusable::Defect(defect)) => Ok(Err(DamagedFile { file, reason: defect.to_string() })),
-            Err(Unusable::Unknown(what)) => Err(unknown_format(file, what).into()),
-            Err(Unusable::Disk(error)) => Err(error.into()),
-            Err(Unusable::OtherGroup(found)) => Err(CheckpointError::OtherGroup { file, found, expected: self.group }),
-        }
-    }
-}
-
-/// Reads chunk `index` of a state from the file that holds it. `None` if the file is too short or the chunk's digest
-/// does not match.
-pub(super) fn read_verified(file: &dyn DiskFile, layout: &Layout, index: u32) -> Result<Option<Vec<u8>>, DiskError> {
-    let place = layout.places[index as usize];
-    if place.offset.saturating_add(place.bytes.into()) > file.len()? {
-        return Ok(None);
-    }
-    let mut chunk = vec![0; place.bytes as usize];
-    file.read_at(place.offset, &mut chunk)?;
-    Ok(layout.manifest.has(index, &chunk).then_some(chunk))
 }
 
 /// Most bytes of a certificate: a signature of every replica, and a margin.

@@ -2,15 +2,19 @@
 
 mod pieces;
 
-use std::assert_matches;
-use std::io;
+use std::sync::Arc;
+use std::{assert_matches, io};
 
-use mod_smart::checkpoint::join_state;
-use mod_smart::codec::Reader;
+use bytes::Bytes;
+use mod_smart::checkpoint::{Manifest, StableCheckpoint, join_state};
+use mod_smart::codec::{Reader, Writer};
+use mod_smart::limits::STATE_CHUNK_BYTES;
+use mod_smart::{GroupId, InstanceId};
 
 use super::file::HEAD_BYTES;
 use super::*;
-use crate::disk::{MemDisk, Unsynced};
+use crate::checkpoint::file::Kind;
+use crate::disk::{Disk, MemDisk, Unsynced};
 
 const GROUP: GroupId = GroupId([5; 32]);
 

@@ -13,8 +13,11 @@ use nix::errno::Errno;
 use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
 use nix::sys::uio::pwritev;
 
-use super::{Disk, DiskError, DiskFile, REWRITTEN_BYTES, private};
-use crate::work_pool::ongoing::Ongoing;
+use super::error::DiskError;
+use super::interface::{Disk, DiskFile};
+use super::private;
+use super::rewrite::REWRITTEN_BYTES;
+use crate::log::ongoing::Ongoing;
 
 /// A directory of the file system.
 #[derive(Debug)]

@@ -7,7 +7,7 @@ use std::fmt::Display;
 use std::io;
 use std::path::PathBuf;
 
-use super::DiskError;
+use super::error::DiskError;
 
 /// The cause inside the error of [`unknown_format`]. It tells a file of a later release from other disk errors.
 #[derive(Debug, thiserror::Error)]

@@ -12,7 +12,8 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use super::{Disk, DiskError, DiskFile};
+use super::error::DiskError;
+use super::interface::{Disk, DiskFile};
 
 /// Files in memory. Clones share them.
 #[derive(Clone, Debug, Default)]

@@ -7,7 +7,10 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use super::{DirDisk, Disk, DiskError, DiskFile, MemDisk};
+use super::dir::DirDisk;
+use super::error::DiskError;
+use super::interface::{Disk, DiskFile};
+use super::mem::MemDisk;
 
 /// A directory that is only read, with all changes to it kept in memory. Clones share the changes.
 #[derive(Clone, Debug)]

@@ -6,7 +6,7 @@ use std::fs::{self, Metadata};
 use std::io::ErrorKind;
 use std::path::Path;
 
-use super::DiskError;
+use super::error::DiskError;
 
 /// The metadata of the file or folder at `path`, following symbolic links. `None` if nothing is there.
 pub fn find(path: &Path) -> Result<Option<Metadata>, DiskError> {

@@ -12,7 +12,7 @@ use mod_smart::ReplicaId;
 use mod_smart::quorum::REPLICAS_MAX;
 use tokio::sync::watch;
 
-use super::{Ballot, CHECKPOINT, DoubleVote};
+use super::proof::{Ballot, CHECKPOINT, DoubleVote};
 use crate::keys::VoteKeys;
 
 /// The recent votes of a group's members, and the contradictions among them.

@@ -1,10 +1,13 @@
 //! Pairs of votes that convict, and pairs that must not.
 #![allow(clippy::unwrap_used)]
 
-use mod_smart::{GroupId, Statement};
+use mod_smart::certificate::{Vote, VoteKind};
+use mod_smart::checkpoint::CheckpointVote;
+use mod_smart::codec::{Reader, Writer};
+use mod_smart::{Digest, Epoch, GroupId, InstanceId, ReplicaId, Statement, View};
 
 use super::*;
-use crate::keys::{VoteKey, VoteKeys};
+use crate::keys::{BindingReject, PinnedKey, VoteBinding, VoteKey, VoteKeys};
 use crate::test_keys::{TestKey, pinned};
 
 const GROUP: GroupId = GroupId([7; 32]);

@@ -8,12 +8,11 @@ use std::sync::Arc;
 
 use mod_smart::Record;
 
-use crate::journal::Summary;
 use crate::journal::error::JournalError;
 use crate::journal::frame::Position;
 use crate::journal::reader::Shared;
 use crate::journal::scan::{Scan, Step};
-use crate::journal::survey::Survey;
+use crate::journal::survey::{Summary, Survey};
 
 /// An iterator over the records to replay at a start, in journal order: all except the request bodies that decisions up
 /// to the checkpoint have ordered. It ends after an error, and does not include records that are appended later.

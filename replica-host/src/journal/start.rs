@@ -124,24 +124,24 @@ pub fn set_aside(disk: &dyn Disk, group: GroupId) -> Result<String, JournalError
 /// Returns whether it deleted any.
 fn forget_damaged(disk: &dyn Disk) -> Result<bool, DiskError> {
     let names = disk.list()?;
-    let mut kept: Vec<u32> = names.iter().filter_map(|name| incident(name)).collect();
+    let mut kept: Vec<u32> = names.iter().filter_map(|name| set_aside_number(name)).collect();
     kept.sort_unstable();
     kept.dedup();
     let surplus = kept.len().saturating_sub(DAMAGED_KEPT_MAX);
     let old = &kept[..surplus];
-    for name in names.iter().filter(|name| incident(name).is_some_and(|incident| old.contains(&incident))) {
+    for name in names.iter().filter(|name| set_aside_number(name).is_some_and(|number| old.contains(&number))) {
         disk.remove(name)?;
     }
     Ok(surplus > 0)
 }
 
-fn prefix(incident: u32) -> String {
-    format!("damaged-{incident:06}-")
+fn prefix(number: u32) -> String {
+    format!("damaged-{number:06}-")
 }
 
 /// Parses the number in the name of a set-aside segment, `damaged-NUMBER-…`. It identifies the damaged journal, and is
 /// the number of the segment with which the next journal began.
-fn incident(name: &str) -> Option<u32> {
+fn set_aside_number(name: &str) -> Option<u32> {
     let (number, rest) = name.strip_prefix("damaged-")?.split_once('-')?;
     segment_name::parse(rest).and(number.parse().ok())
 }

@@ -16,10 +16,10 @@ use crate::journal::entry::{self, Entry};
 use crate::journal::error::JournalError;
 use crate::journal::frame::Position;
 use crate::journal::index::Index;
+use crate::journal::options::{Durability, JournalOptions};
 use crate::journal::scan::{Bad, Scan, Step};
 use crate::journal::segment::{self, EntryError, Format, SEGMENT_HEAD_BYTES, Segment};
 use crate::journal::start::Start;
-use crate::journal::{Durability, JournalOptions, Summary, Torn};
 
 /// What the first pass over the journal found.
 #[derive(Debug)]
@@ -41,6 +41,30 @@ pub(crate) struct Survey {
     /// The offset up to which the segment that was read last is known to be durable.
     synced: u32,
     options: JournalOptions,
+}
+
+/// The figures of the journal as it was found when it was opened.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Summary {
+    /// Segments in the journal.
+    pub segments: u64,
+    /// Records in the journal.
+    pub records: u64,
+    /// The total size of the records, without their frame heads.
+    pub bytes: u64,
+    /// The torn tail that was cut off, if any.
+    pub torn: Option<Torn>,
+}
+
+/// The end of the journal that was cut off when it was opened, because it looked like a commit that a loss of power
+/// interrupted. The replica never acts on the records of such a commit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Torn {
+    pub segment: u32,
+    /// The offset at which the segment was cut off.
+    pub offset: u64,
+    /// How many bytes were lost.
+    pub bytes: u64,
 }
 
 /// Where the journal ends: the writer goes on from here.

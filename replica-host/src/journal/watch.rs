@@ -5,29 +5,17 @@
 //! copy. If copying fails, the segment is closed and a new one begun, because every start notices a missing segment
 //! that another follows.
 
-use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
 use std::io::ErrorKind;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use crate::disk::DiskError;
-use crate::journal::limits::{RESTORE_PAUSE_MAX, SCAN_BYTES, SEGMENTS_HELD_MAX, WATCH_INTERVAL};
+use crate::journal::error::JournalError;
+use crate::journal::limits::{RESTORE_PAUSE_MAX, SCAN_BYTES, WATCH_INTERVAL};
 use crate::journal::segment::{self, Segment};
 use crate::journal::start::START_NAME;
-use crate::journal::{Journal, JournalError};
-
-/// The writer's open descriptors of its newest completed segments, from which it restores them if their files are
-/// deleted.
-#[derive(Debug, Default)]
-pub(super) struct Watch {
-    /// The segment that the writer completed since the last check of the files, with its length.
-    pub(super) closed: Option<(Arc<Segment>, u32)>,
-    held: BTreeMap<u32, (Arc<Segment>, u32)>,
-    /// When the last attempt to restore a deleted segment failed, and the pause before the next attempt. There is a
-    /// pause because the copies take disk space that other groups may need.
-    failed: Option<(Instant, Duration)>,
-}
+use crate::journal::writer::{COPY_NAME, Journal};
+use crate::log::pace::paced;
 
 impl Journal {
     /// Whether the writer has begun a new segment since the last [`Self::watch_files`]. If so, call that now: the next
@@ -70,23 +58,6 @@ impl Journal {
             tracing::error!(group = %self.group, "this replica would lose its vote at a restart: {what}");
         }
         Ok(())
-    }
-
-    /// Keeps the newest completed segments open, so that they can be restored if deleted. Those that an earlier run
-    /// wrote are opened by name.
-    pub(super) fn hold_closed(&mut self) {
-        let (held, open) = (&mut self.watch.held, self.segment.number);
-        let first = self.shared.index().first().max(open.saturating_sub(SEGMENTS_HELD_MAX));
-        held.extend(self.watch.closed.take().map(|closed| (closed.0.number, closed)));
-        held.retain(|number, _| *number >= first);
-        for number in first..open {
-            if let Entry::Vacant(place) = held.entry(number)
-                && let Ok(segment) = Segment::open(&*self.disk, number, self.group)
-                && let Ok(len) = segment.len()
-            {
-                place.insert((Arc::new(segment), len));
-            }
-        }
     }
 
     /// Checks that the segment being written is still on the disk. If not, restores it, or else begins a new segment so
@@ -134,7 +105,7 @@ impl Journal {
         }
         let name = segment::name(segment.number);
         if let Err(error) = self.restore(segment, len as usize) {
-            crate::paced!(warn!(%error, "a segment of the journal cannot be restored"));
+            paced!(warn!(%error, "a segment of the journal cannot be restored"));
             drop(self.disk.remove(COPY_NAME));
             let pause = self.watch.failed.map_or(WATCH_INTERVAL, |(_, pause)| pause);
             self.watch.failed = Some((now, RESTORE_PAUSE_MAX.min(2 * pause)));
@@ -207,17 +178,19 @@ fn loss(error: &JournalError) -> Option<String> {
     }
 }
 
-pub(super) const COPY_NAME: &str = "journal.copy.new";
-
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use std::time::Duration;
+
     use mod_smart::{InstanceId, Record};
 
     use super::*;
     use crate::disk::{DirDisk, Disk as _, MemDisk};
     use crate::journal::JournalOptions;
+    use crate::journal::limits::SEGMENTS_HELD_MAX;
     use crate::journal::tests::fixture::{GROUP, commit, content, instance, open, plant, small_segments, try_open};
+    use crate::journal::writer::Watch;
 
     fn flaw(journal: &mut Journal) -> Option<String> {
         journal.watch_files(Instant::now()).unwrap();

@@ -17,8 +17,9 @@ use mod_smart::ReplicaId;
 use mod_smart::codec::{Reader, Writer};
 
 use crate::disk::{DirDisk, Disk as _, DiskError};
-use crate::keys::VoteKeys;
-use crate::keys::{BindError, VoteBinding, VotePublicKey};
+use crate::keys::vote::VotePublicKey;
+use crate::keys::vote_binding::VoteBinding;
+use crate::keys::vote_keys::{BindError, VoteKeys};
 
 /// The file that stores the signed statements (bindings) by which the members of one group name their vote keys.
 #[derive(Debug)]

@@ -11,7 +11,7 @@ use mod_smart::codec::{CodecError, Reader, Writer};
 use mod_smart::{GroupId, ReplicaId};
 
 use super::pinned::{MemberKey, PinnedKey};
-use super::{VoteKey, VotePublicKey};
+use super::vote::{VoteKey, VotePublicKey};
 
 /// A member's signed statement: "In this group, votes of this replica are signed with this key."
 #[derive(Clone, Debug, PartialEq, Eq)]

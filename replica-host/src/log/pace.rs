@@ -26,7 +26,9 @@ struct State {
 macro_rules! paced {
     ($level:ident!($($line:tt)+)) => {{
         static PACE: $crate::log::pace::LogPace = $crate::log::pace::LogPace::new();
-        $crate::paced!(PACE, $level!($($line)+));
+        if let Some(held_back) = PACE.due() {
+            ::tracing::$level!(held_back, $($line)+);
+        }
     }};
     ($pace:expr, $level:ident!($($line:tt)+)) => {{
         if let Some(held_back) = $pace.due() {
@@ -34,6 +36,8 @@ macro_rules! paced {
         }
     }};
 }
+
+pub(crate) use paced;
 
 impl LogPace {
     #[must_use]

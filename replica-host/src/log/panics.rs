@@ -29,7 +29,7 @@ pub fn count() {
         set_hook(Box::new(|info| {
             let place = info.location().map(|at| format!("{}:{}", at.file(), at.line())).unwrap_or_default();
             // Release the lock before printing, which may wait a moment.
-            let is_due = tally().note(place, Instant::now());
+            let is_due = panic_log().note(place, Instant::now());
             if is_due {
                 print(info);
             }
@@ -49,16 +49,16 @@ fn print(info: &PanicHookInfo<'_>) {
 /// The panics so far. `None` if the program has not called [`count`].
 #[must_use]
 pub fn so_far() -> Option<Panics> {
-    HOOKED.is_completed().then(|| tally().panics.clone())
+    HOOKED.is_completed().then(|| panic_log().panics.clone())
 }
 
-struct Tally {
+struct PanicLog {
     panics: Panics,
     /// When a panic was last printed, by source file and line. The size of the program bounds this map.
     printed: BTreeMap<String, Instant>,
 }
 
-impl Tally {
+impl PanicLog {
     const fn new() -> Self {
         Self { panics: Panics { count: 0, first_place: None }, printed: BTreeMap::new() }
     }
@@ -75,8 +75,8 @@ impl Tally {
     }
 }
 
-fn tally() -> MutexGuard<'static, Tally> {
-    static TALLY: Mutex<Tally> = Mutex::new(Tally::new());
+fn panic_log() -> MutexGuard<'static, PanicLog> {
+    static TALLY: Mutex<PanicLog> = Mutex::new(PanicLog::new());
     TALLY.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -120,11 +120,11 @@ mod tests {
 
     #[test]
     fn a_flood_at_one_place_is_counted_whole_printed_once_per_interval_and_hides_no_other() {
-        let (mut tally, start) = (Tally::new(), Instant::now());
-        let mut note = |place: &str, seconds| tally.note(place.to_owned(), start + Duration::from_secs(seconds));
+        let (mut panic_log, start) = (PanicLog::new(), Instant::now());
+        let mut note = |place: &str, seconds| panic_log.note(place.to_owned(), start + Duration::from_secs(seconds));
         let printed: Vec<u64> = (0..25).filter(|seconds| note("b.rs:7", *seconds)).collect();
         assert_eq!(printed, [0, 10, 20]);
         assert!(note("a.rs:1", 25));
-        assert_eq!(tally.panics, Panics { count: 26, first_place: Some("b.rs:7".to_owned()) });
+        assert_eq!(panic_log.panics, Panics { count: 26, first_place: Some("b.rs:7".to_owned()) });
     }
 }

@@ -16,9 +16,10 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::frame::{Hello, MESH_VERSION, MeshFrame, Refusal};
-use super::inbound::{self, GreetingReject};
+use super::handle::MeshHandle;
+use super::inbound::{self, HelloReject};
 use super::limits::{GREETINGS_PER_KEY_MAX, HELLO_TIME_MAX, REFUSAL_TIME_MAX};
-use super::{MeshHandle, Shared};
+use super::shared::Shared;
 use crate::log::pace::LogPace;
 use crate::log::printable::truncated;
 use crate::net::framing::{FrameReader, FrameWriter, HELLO_FRAME_BYTES_MAX, REASON_BYTES_MAX};
@@ -44,7 +45,7 @@ struct Inner {
     /// not crowd out those about members.
     stranger_pace: LogPace,
     member_pace: LogPace,
-    tally: Tally,
+    tally: LiveCounters,
 }
 
 /// The outcomes of inbound connections.
@@ -70,7 +71,7 @@ pub struct MeshAcceptorCounters {
 }
 
 #[derive(Debug, Default)]
-struct Tally {
+struct LiveCounters {
     accepted: AtomicU64,
     strangers: AtomicU64,
     garbled: AtomicU64,
@@ -192,7 +193,7 @@ impl Inner {
         let (near, far) = tokio::io::split(connection.socket);
         let (mut reader, mut writer) = (FrameReader::new(near, HELLO_FRAME_BYTES_MAX), FrameWriter::new(far));
         let received = timeout(HELLO_TIME_MAX, read_hello(&mut reader)).await;
-        let verified = received.unwrap_or(Err(GreetingReject::Silent)).and_then(|hello| {
+        let verified = received.unwrap_or(Err(HelloReject::Silent)).and_then(|hello| {
             let mesh = self.meshes().get(&hello.group).cloned();
             let mesh = mesh.ok_or_else(|| self.not_served(&hello))?;
             inbound::verify_hello(&mesh, &hello, key)?;
@@ -213,25 +214,25 @@ impl Inner {
 
     /// The refusal for a Hello that names a group which this node does not run. If a group here has the same members
     /// under other settings, the refusal names the difference.
-    fn not_served(&self, hello: &Hello) -> GreetingReject {
+    fn not_served(&self, hello: &Hello) -> HelloReject {
         let differs = |mesh: &Arc<Shared>| mesh.parameters.difference(&hello.terms, "node");
         match self.meshes().values().find_map(differs) {
-            Some(difference) => GreetingReject::Settings(hello.group, difference),
-            None => GreetingReject::Group(hello.group),
+            Some(difference) => HelloReject::Settings(hello.group, difference),
+            None => HelloReject::Group(hello.group),
         }
     }
 
-    fn on_reject(&self, reject: &GreetingReject, peer: SocketAddr, key: &Spki) {
+    fn on_reject(&self, reject: &HelloReject, peer: SocketAddr, key: &Spki) {
         let counter = match reject {
-            GreetingReject::Silent | GreetingReject::Garbled(_) => &self.tally.garbled,
-            GreetingReject::Version(_) => &self.tally.versions,
-            GreetingReject::Group(_) | GreetingReject::Settings(..) => &self.tally.groups,
-            GreetingReject::Replica(_) | GreetingReject::Pin(_) => &self.tally.pins,
-            GreetingReject::Binding(_) => &self.tally.bindings,
+            HelloReject::Silent | HelloReject::Garbled(_) => &self.tally.garbled,
+            HelloReject::Version(_) => &self.tally.versions,
+            HelloReject::Group(_) | HelloReject::Settings(..) => &self.tally.groups,
+            HelloReject::Replica(_) | HelloReject::Pin(_) => &self.tally.pins,
+            HelloReject::Binding(_) => &self.tally.bindings,
             // A dial for a group that has ended here is neither counted nor logged, because members do not end a group
             // at the same moment.
-            GreetingReject::Ended(_) => return,
-            GreetingReject::Banned => &self.tally.banned,
+            HelloReject::Ended(_) => return,
+            HelloReject::Banned => &self.tally.banned,
         };
         counter.fetch_add(1, Ordering::Relaxed);
         if let Some(held_back) = self.member_pace.due() {
@@ -240,17 +241,17 @@ impl Inner {
     }
 }
 
-async fn read_hello(reader: &mut Reader) -> Result<Hello, GreetingReject> {
-    let frame = reader.read_frame().await.map_err(|error| GreetingReject::Garbled(error.to_string()))?;
-    let frame = frame.ok_or_else(|| GreetingReject::Garbled("closed before the Hello".to_owned()))?;
+async fn read_hello(reader: &mut Reader) -> Result<Hello, HelloReject> {
+    let frame = reader.read_frame().await.map_err(|error| HelloReject::Garbled(error.to_string()))?;
+    let frame = frame.ok_or_else(|| HelloReject::Garbled("closed before the Hello".to_owned()))?;
     match MeshFrame::decode(frame)? {
         MeshFrame::Hello(hello) => Ok(hello),
-        _ => Err(GreetingReject::Garbled("the first frame is not a Hello".to_owned())),
+        _ => Err(HelloReject::Garbled("the first frame is not a Hello".to_owned())),
     }
 }
 
 /// Sends the reason for the refusal, best effort.
-async fn refuse<W: AsyncWrite + Unpin>(writer: &mut FrameWriter<W>, reject: &GreetingReject) {
+async fn refuse<W: AsyncWrite + Unpin>(writer: &mut FrameWriter<W>, reject: &HelloReject) {
     // Truncate the reason: the dialler cannot decode a longer one, and the settings of a large group could exceed the
     // limit.
     let reason = truncated(&reject.to_string(), REASON_BYTES_MAX).to_owned();

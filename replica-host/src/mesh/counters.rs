@@ -64,7 +64,7 @@ impl PeerCounters {
 
 /// The live counters of the links with one peer.
 #[derive(Debug, Default)]
-pub(super) struct Meter {
+pub(super) struct LinkCounters {
     connected: AtomicBool,
     heard: AtomicU64,
     links: AtomicU64,
@@ -80,7 +80,7 @@ pub(super) struct Meter {
     round_trips: Mutex<RoundTrips>,
 }
 
-impl Meter {
+impl LinkCounters {
     pub(super) fn on_connected(&self) {
         self.connected.store(true, Ordering::Relaxed);
         *self.refused.lock().unwrap_or_else(PoisonError::into_inner) = None;

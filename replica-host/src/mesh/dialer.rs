@@ -10,10 +10,12 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, sleep_until, timeout};
 
+use super::event::MeshEvent;
 use super::frame::{Hello, MeshFrame, MeshFrameError};
-use super::gossip::Gossip;
-use super::limits::HELLO_TIME_MAX;
-use super::{MeshEvent, MeshLimits, PeerState, Shared};
+use super::gossip::SentVoteKeys;
+use super::limits::{HELLO_TIME_MAX, MeshLimits};
+use super::peer::PeerState;
+use super::shared::Shared;
 use crate::keys::BindError;
 use crate::net::directory::DialError;
 use crate::net::framing::{COALESCE_BYTES, FrameError, FrameReader, FrameWriter, HELLO_FRAME_BYTES_MAX};
@@ -38,7 +40,7 @@ pub(super) async fn keep_dialling(shared: Arc<Shared>, peer: Arc<PeerState>) {
         () = stop.cancelled() => {}
     }
     peer.meter.on_disconnected();
-    forget_outdated(&peer);
+    drop_queued_frames(&peer);
 }
 
 async fn redial(shared: &Shared, peer: &PeerState) {
@@ -74,9 +76,9 @@ async fn redial(shared: &Shared, peer: &PeerState) {
 /// Notes that an established outbound link was lost. Warns if such losses suggest that a second process runs with this
 /// node's keys.
 fn on_cut(shared: &Shared, peer: &PeerState) {
-    peer.twins().on_cut();
-    if let Some(sign) = shared.sign_of_own_twin()
-        && let Some(held_back) = shared.twin_pace.due()
+    peer.duplicates().on_cut();
+    if let Some(sign) = shared.duplicate_warning()
+        && let Some(held_back) = shared.duplicate_pace.due()
     {
         tracing::warn!(held_back, "this node may run twice: {sign}");
     }
@@ -110,7 +112,7 @@ async fn run_once(
     };
     let up_since = Instant::now();
     if up_since - down_since > shared.limits.outdated_after {
-        forget_outdated(peer);
+        drop_queued_frames(peer);
     }
     peer.meter.on_connected();
     peer.signal_link_up();
@@ -197,7 +199,7 @@ fn on_answer(shared: &Shared, peer: &PeerState, answer: MeshFrame) -> Result<(),
     Ok(())
 }
 
-fn forget_outdated(peer: &PeerState) {
+fn drop_queued_frames(peer: &PeerState) {
     let mut dropped = 0;
     while peer.outbox.pop().is_some() {
         dropped += 1;
@@ -206,7 +208,7 @@ fn forget_outdated(peer: &PeerState) {
 }
 
 async fn write_frames<W: AsyncWrite + Unpin>(shared: &Shared, peer: &PeerState, mut writer: FrameWriter<W>) -> LinkEnd {
-    let mut gossip = Gossip::new(Arc::clone(&shared.keyring), [shared.me, peer.replica]);
+    let mut gossip = SentVoteKeys::new(Arc::clone(&shared.keyring), [shared.me, peer.replica]);
     let mut control = SentControlMessages::default();
     let mut pings = interval(shared.limits.ping_interval);
     pings.set_missed_tick_behavior(MissedTickBehavior::Delay);

@@ -15,14 +15,14 @@ use crate::keys::VoteKeys;
 
 /// The vote keys that one connection has sent.
 #[derive(Debug)]
-pub(super) struct Gossip {
+pub(super) struct SentVoteKeys {
     keyring: Arc<VoteKeys>,
     changes: watch::Receiver<u64>,
     ends: [ReplicaId; 2],
     vote_keys: BTreeSet<(ReplicaId, [u8; 32])>,
 }
 
-impl Gossip {
+impl SentVoteKeys {
     /// The state of a new connection, on which no vote key is sent yet. The keys of `ends`, the two replicas that it
     /// connects, are never sent: they know each other's from the Hellos.
     pub(super) fn new(keyring: Arc<VoteKeys>, ends: [ReplicaId; 2]) -> Self {
@@ -70,12 +70,12 @@ mod tests {
             binding.inspect(|binding| keyring.bind(binding).unwrap()).unwrap()
         };
         let (short, long) = (bind(2, 160), bind(3, 1024));
-        let gossip = || Gossip::new(keyring.clone(), [ReplicaId(0), ReplicaId(1)]);
+        let gossip = || SentVoteKeys::new(keyring.clone(), [ReplicaId(0), ReplicaId(1)]);
         let read = |bytes: Bytes| {
             let frame = Frame { kind: bytes[4], payload: bytes.slice(5..) };
             (frame.kind >= FIRST_NOTICE, MeshFrame::decode(frame).unwrap())
         };
-        let told = |mut gossip: Gossip| gossip.new_vote_keys().into_iter().map(read).collect::<Vec<_>>();
+        let told = |mut gossip: SentVoteKeys| gossip.new_vote_keys().into_iter().map(read).collect::<Vec<_>>();
         let both = [(false, MeshFrame::Binding(short)), (true, MeshFrame::Binding(long))];
         assert_eq!(told(gossip()), both);
     }

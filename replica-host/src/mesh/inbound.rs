@@ -11,16 +11,19 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
+use super::dialer;
+use super::event::{Credit, MeshEvent};
 use super::frame::{Hello, MESH_VERSION, MeshFrame, MeshFrameError};
 use super::limits::READ_PAUSE;
-use super::{Credit, MeshEvent, PeerState, Shared, dialer};
+use super::peer::PeerState;
+use super::shared::Shared;
 use crate::keys::BindError;
 use crate::net::framing::{FIRST_NOTICE, FRAME_BYTES_MAX, Frame, FrameError, FrameReader, FrameWriter};
 use crate::tls::Spki;
 
 /// Why a Hello is rejected.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum GreetingReject {
+pub(super) enum HelloReject {
     #[error("no Hello in time")]
     Silent,
     #[error("{0}")]
@@ -43,7 +46,7 @@ pub(super) enum GreetingReject {
     Banned,
 }
 
-impl From<MeshFrameError> for GreetingReject {
+impl From<MeshFrameError> for HelloReject {
     fn from(error: MeshFrameError) -> Self {
         match error {
             MeshFrameError::Version(version) => Self::Version(version),
@@ -53,20 +56,20 @@ impl From<MeshFrameError> for GreetingReject {
 }
 
 /// May the owner of this TLS key have a link as the replica that its Hello names?
-pub(super) fn verify_hello(shared: &Shared, hello: &Hello, key: &Spki) -> Result<(), GreetingReject> {
-    let peer = shared.peers.get(&hello.replica).ok_or(GreetingReject::Replica(hello.replica))?;
+pub(super) fn verify_hello(shared: &Shared, hello: &Hello, key: &Spki) -> Result<(), HelloReject> {
+    let peer = shared.peers.get(&hello.replica).ok_or(HelloReject::Replica(hello.replica))?;
     if !peer.directory.is_client_key(hello.replica, key) {
-        return Err(GreetingReject::Pin(hello.replica));
+        return Err(HelloReject::Pin(hello.replica));
     }
     if shared.stop.is_cancelled() {
         shared.is_wanted.store(true, Ordering::Relaxed);
-        return Err(GreetingReject::Ended(shared.group));
+        return Err(HelloReject::Ended(shared.group));
     }
     if peer.is_banned() {
-        return Err(GreetingReject::Banned);
+        return Err(HelloReject::Banned);
     }
     if hello.binding.replica != hello.replica {
-        return Err(GreetingReject::Pin(hello.replica));
+        return Err(HelloReject::Pin(hello.replica));
     }
     Ok(shared.keyring.bind(&hello.binding)?)
 }

@@ -9,16 +9,18 @@ pub(crate) mod world;
 use std::assert_matches;
 use std::time::Duration;
 
-use mod_smart::{Keyring as _, Signer as _};
+use bytes::Bytes;
+use mod_smart::{GroupId, Keyring as _, ReplicaId, Signer as _};
 use tokio::time::{advance, timeout};
 
 use self::world::{GROUP, World, pause, until};
 use super::frame::{MeshFrame, consensus};
 use super::*;
-use crate::keys::VoteKey;
 use crate::keys::frontend::{Credential, FrontendKey};
-use crate::net::framing::{FIRST_NOTICE, encode_frame};
+use crate::keys::{VoteBinding, VoteKey};
+use crate::net::framing::{COALESCE_BYTES, FIRST_NOTICE, encode_frame};
 use crate::net::test_clock::HeldClock;
+use crate::settings::handshake::HandshakeParameters;
 use crate::test_keys::certificate;
 
 const DEADLINE: Duration = Duration::from_secs(60);
@@ -548,7 +550,7 @@ async fn a_member_that_runs_twice_is_named_by_the_others_and_by_itself() {
 async fn a_member_that_keeps_crashing_is_not_taken_for_two_and_makes_nobody_doubt_itself() {
     let world = World::new(2);
     let node = world.start(0).await;
-    for _ in 0..2 * twins::STREAK_MIN {
+    for _ in 0..2 * duplicates::STREAK_MIN {
         let peer = world.start(1).await;
         until(|| node.counters(1).is_linked()).await;
         drop(peer);
@@ -562,8 +564,8 @@ async fn only_links_that_replace_each_other_closely_are_a_sign_and_it_ends_by_it
     let world = World::new(2);
     let node = world.start(0).await;
     let (_clock, mut links) = (HeldClock::hold(), Vec::new());
-    for (gap, expected) in [(twins::STREAK_GAP_MAX, vec![]), (Duration::from_secs(2), vec![1])] {
-        for _ in 0..=twins::STREAK_MIN {
+    for (gap, expected) in [(duplicates::STREAK_GAP_MAX, vec![]), (Duration::from_secs(2), vec![1])] {
+        for _ in 0..=duplicates::STREAK_MIN {
             advance(gap).await;
             let mut link = world.join_as(1, 0).await;
             assert_matches!(link.receive().await, Some(MeshFrame::Hello(_)));
@@ -572,14 +574,14 @@ async fn only_links_that_replace_each_other_closely_are_a_sign_and_it_ends_by_it
         assert_eq!(doubled(&node), expected);
     }
     assert!(node.mesh.doubled()[0].1.contains("from 127.0.0.1 and from 127.0.0.1"));
-    advance(twins::STREAK_GAP_MAX).await;
+    advance(duplicates::STREAK_GAP_MAX).await;
     assert!(doubled(&node).is_empty());
 }
 
 #[test]
 fn faulty_members_are_too_few_to_make_a_node_doubt_itself() {
     for peers in 0..30 {
-        assert_eq!(twins::sign_of_self(peers / 3, peers), None);
+        assert_eq!(duplicates::warning_about_self(peers / 3, peers), None);
     }
 }
 

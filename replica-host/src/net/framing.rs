@@ -5,6 +5,8 @@
 //! that waits leaves in one write. A length is checked before anything is allocated, and memory for a large frame grows
 //! with the bytes that really arrive, so a peer cannot make us reserve what it never sends.
 
+mod frame;
+mod packed_frames;
 pub mod packing;
 
 use std::io;
@@ -13,39 +15,9 @@ use bytes::{Buf as _, BufMut, Bytes, BytesMut};
 use mod_smart::codec::{CodecError, Reader};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-use self::packing::{Packing, Unpacking};
-use crate::dictionary::UnpackError;
-
-/// A frame as it was read.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Frame {
-    /// The type of the frame. Each protocol defines its own kinds.
-    pub kind: u8,
-    /// Everything after the kind.
-    pub payload: Bytes,
-}
-
-/// Why no frame could be read.
-#[derive(Debug, thiserror::Error)]
-pub enum FrameError {
-    /// The connection failed or ended inside a frame.
-    #[error(transparent)]
-    Io(#[from] io::Error),
-    /// The announced length is 0, so the frame lacks even the byte for its kind.
-    #[error("a frame of no bytes")]
-    Empty,
-    /// The announced length is above the bound.
-    #[error("a frame of {length} bytes, {bytes_max} are allowed")]
-    TooLong {
-        /// The length that the sender announced.
-        length: usize,
-        /// The most that this reader accepts.
-        bytes_max: usize,
-    },
-    /// A frame in which certificates are [replaced by numbers](packing) cannot be restored.
-    #[error(transparent)]
-    Packed(#[from] UnpackError),
-}
+use self::frame::LENGTH_BYTES;
+pub use self::frame::{FRAME_BYTES_MAX, Frame, FrameError, encode_frame, frame_head};
+use self::packed_frames::{Packing, Unpacking};
 
 /// Reads frames from a connection.
 #[derive(Debug)]
@@ -192,42 +164,9 @@ impl<W: AsyncWrite + Unpin> FrameWriter<W> {
     }
 }
 
-/// The bytes of a frame whose payload is these parts, one after the other. They can go to any number of connections
-/// without a copy.
-///
-/// # Panics
-/// The payload is longer than [`FRAME_BYTES_MAX`], which the application's bounds must exclude.
-#[must_use]
-pub fn encode_frame(kind: u8, parts: &[&[u8]]) -> Bytes {
-    let payload_bytes = parts.iter().map(|part| part.len()).sum();
-    let head = frame_head(kind, payload_bytes);
-    let mut frame = BytesMut::with_capacity(head.len() + payload_bytes);
-    frame.put_slice(&head);
-    for part in parts {
-        frame.put_slice(part);
-    }
-    frame.freeze()
-}
-
-/// The length and kind that precede a payload of `payload_bytes` bytes.
-///
-/// # Panics
-/// The frame would be longer than [`FRAME_BYTES_MAX`].
-#[must_use]
-pub fn frame_head(kind: u8, payload_bytes: usize) -> [u8; LENGTH_BYTES + 1] {
-    let length = 1 + payload_bytes;
-    assert!(length <= FRAME_BYTES_MAX, "a frame of {length} bytes");
-    let mut head = [kind; LENGTH_BYTES + 1];
-    head[..LENGTH_BYTES].copy_from_slice(&(length as u32).to_be_bytes());
-    head
-}
-
 fn cut_off() -> io::Error {
     io::Error::new(io::ErrorKind::UnexpectedEof, "the connection ended inside a frame")
 }
-
-/// Most bytes of a frame after its length: a payload of 100 MiB and its overhead.
-pub const FRAME_BYTES_MAX: usize = 110 << 20;
 
 /// Most bytes of a frame before the sender has identified itself.
 pub const HELLO_FRAME_BYTES_MAX: usize = 64 << 10;
@@ -235,7 +174,6 @@ pub const HELLO_FRAME_BYTES_MAX: usize = 64 << 10;
 /// The most bytes of small frames that go into one write.
 pub const COALESCE_BYTES: usize = 128 << 10;
 
-const LENGTH_BYTES: usize = 4;
 const READ_BYTES: usize = 64 << 10;
 const COPY_BYTES_MAX: usize = 64 << 10;
 

@@ -1,9 +1,9 @@
 //! The listening socket: one TLS listener for three protocols, told apart by ALPN.
 //!
-//! `h2`, or no ALPN at all, is gRPC; [`tls::ALPN_MESH`] and [`tls::ALPN_FRONTEND`] are the private protocols. Each
-//! connection arrives as an authenticated byte stream in the bounded queue of its [`Acceptor`], with the peer's address
-//! and the certificates whose key it has proved to hold. The private protocols require a certificate, but the consumer
-//! decides whether it is the right one. For Fabric's requirements, as an example, see
+//! `h2`, or no ALPN at all, is gRPC; [`crate::tls::ALPN_MESH`] and [`crate::tls::ALPN_FRONTEND`] are the private
+//! protocols. Each connection arrives as an authenticated byte stream in the bounded queue of its [`Acceptor`], with
+//! the peer's address and the certificates whose key it has proved to hold. The private protocols require a
+//! certificate, but the consumer decides whether it is the right one. For Fabric's requirements, as an example, see
 //! fabric-channel/CONTRACT.md#transport.
 //!
 //! Each acceptor has its own bound on open connections, so that clients cannot crowd out other nodes. A classifying
@@ -13,6 +13,7 @@
 //! other.
 
 mod acceptor;
+mod counters;
 mod handshakes;
 mod places;
 mod socket;
@@ -22,11 +23,10 @@ mod tests;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
-use serde::Serialize;
 use tokio::net::TcpListener;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -34,13 +34,15 @@ pub use self::acceptor::{
     Accepted, Acceptor, Acceptors, Classifier, FRONTEND_CONNECTIONS_MAX, FRONTEND_PLACES, GRPC_CONNECTIONS_MAX,
     MESH_CONNECTIONS_MAX, acceptor, classifying_acceptor,
 };
-use self::handshakes::Handshakes;
+pub use self::counters::ListenerCounters;
+use self::counters::LiveCounters;
+pub use self::handshakes::ListenerLimits;
+use self::handshakes::{Handshakes, Shared};
 pub use self::places::{PlaceLimits, Priority};
 pub use self::socket::Socket;
 use crate::log::pace::LogPace;
 use crate::net::restart::needs_restart;
-use crate::net::tcp;
-use crate::tls;
+use crate::sockets::tcp;
 
 /// A bound socket that accepts nothing yet.
 #[derive(Debug)]
@@ -58,27 +60,6 @@ pub enum Security {
     Tls(Arc<rustls::ServerConfig>),
 }
 
-/// The bounds on one listener's TLS handshakes.
-#[derive(Clone, Copy, Debug)]
-pub struct ListenerLimits {
-    /// How long a handshake may take; more than [`tls::HANDSHAKE_TIMEOUT`] is of no effect.
-    pub handshake_time_max: Duration,
-    /// Handshakes that may run at once.
-    pub handshakes_max: usize,
-    /// How long a handshake is safe from eviction by a newer one.
-    pub handshake_fair_time: Duration,
-}
-
-impl Default for ListenerLimits {
-    fn default() -> Self {
-        Self {
-            handshake_time_max: tls::HANDSHAKE_TIMEOUT,
-            handshakes_max: 256,
-            handshake_fair_time: Duration::from_secs(1),
-        }
-    }
-}
-
 /// Why a listener cannot start.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot listen on {address}: {source}")]
@@ -94,27 +75,6 @@ pub struct ListenerHandle {
     address: SocketAddr,
     shared: Arc<Shared>,
     accepting: AbortOnDropHandle<()>,
-}
-
-/// The outcomes of a listener's connections.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
-pub struct ListenerCounters {
-    /// Connections handed to an acceptor.
-    pub accepted: u64,
-    /// Handshakes that failed.
-    pub handshakes_failed: u64,
-    /// Handshakes that took too long.
-    pub handshakes_timed_out: u64,
-    /// Handshakes evicted by newer ones.
-    pub handshakes_displaced: u64,
-    /// Connections of the mesh or frontend protocol that were closed because the client presented no certificate.
-    pub without_certificate: u64,
-    /// Connections of a protocol that this listener does not serve.
-    pub not_served: u64,
-    /// Connections that were refused because their protocol had too many open ones.
-    pub overloaded: u64,
-    /// Open connections that were closed to make room for new ones.
-    pub connections_displaced: u64,
 }
 
 impl Listener {
@@ -137,7 +97,8 @@ impl Listener {
             Security::Plain => None,
             Security::Tls(config) => Some(config),
         };
-        let shared = Arc::new(Shared { tls: ArcSwapOption::new(tls), acceptors, limits, tally: Tally::default() });
+        let shared =
+            Arc::new(Shared { tls: ArcSwapOption::new(tls), acceptors, limits, tally: LiveCounters::default() });
         let (tcp, serving) = (self.tcp, Arc::clone(&shared));
         let accepting = tokio::spawn(async move { while needs_restart(accept_all(&tcp, &serving)).await {} });
         ListenerHandle { address: self.address, shared, accepting: AbortOnDropHandle::new(accepting) }
@@ -178,43 +139,6 @@ impl ListenerHandle {
     }
 }
 
-#[derive(Debug)]
-struct Shared {
-    tls: ArcSwapOption<rustls::ServerConfig>,
-    acceptors: Acceptors,
-    limits: ListenerLimits,
-    tally: Tally,
-}
-
-#[derive(Debug, Default)]
-struct Tally {
-    accepted: AtomicU64,
-    handshakes_failed: AtomicU64,
-    anonymous_handshakes: AtomicU64,
-    handshakes_timed_out: AtomicU64,
-    handshakes_displaced: AtomicU64,
-    without_certificate: AtomicU64,
-    not_served: AtomicU64,
-    overloaded: AtomicU64,
-    connections_displaced: AtomicU64,
-}
-
-impl Tally {
-    fn counters(&self) -> ListenerCounters {
-        let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
-        ListenerCounters {
-            accepted: read(&self.accepted),
-            handshakes_failed: read(&self.handshakes_failed),
-            handshakes_timed_out: read(&self.handshakes_timed_out),
-            handshakes_displaced: read(&self.handshakes_displaced),
-            without_certificate: read(&self.without_certificate),
-            not_served: read(&self.not_served),
-            overloaded: read(&self.overloaded),
-            connections_displaced: read(&self.connections_displaced),
-        }
-    }
-}
-
 async fn accept_all(tcp: &TcpListener, shared: &Arc<Shared>) {
     let mut handshakes = Handshakes::new(Arc::clone(shared));
     let pace = LogPace::default();
@@ -237,10 +161,6 @@ async fn on_accept_error(error: &io::Error, pace: &LogPace) {
         tracing::warn!(%error, held_back, "cannot accept connections");
     }
     tokio::time::sleep(ACCEPT_PAUSE).await;
-}
-
-fn count(counter: &AtomicU64) {
-    counter.fetch_add(1, Ordering::Relaxed);
 }
 
 const ACCEPT_PAUSE: Duration = Duration::from_millis(200);

@@ -8,6 +8,7 @@
 //! A failed write ends the thread. The batches of that commit and all later ones are never released;
 //! [`DiskThread::stopped`] returns the reason.
 
+mod batch;
 pub mod commit_queue;
 pub(crate) mod queue;
 
@@ -15,12 +16,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use mod_smart::Record;
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout_at};
 
+pub use self::batch::Batch;
 use self::commit_queue::CommitQueue;
+pub use crate::fault::DiskFault;
 use crate::histogram::{Distribution, Histogram};
 use crate::journal::limits::{
     BODIES_WAIT_MAX, COMMIT_BATCHES_MAX, COMMIT_BYTES_MAX, COMMIT_REQUESTS_BYTES_MAX, RESTORE_PAUSE_MAX, WATCH_INTERVAL,
@@ -29,34 +31,11 @@ use crate::journal::{Commit, Durability, Journal, JournalError};
 use crate::replica::clock::Clock;
 use crate::stages::Stage;
 
-/// Journal records, with the actions that must wait until they are durable.
-#[derive(Clone, Debug)]
-pub struct Batch<T> {
-    /// The records to append, in order. A batch without records only waits for its turn among the other batches.
-    pub records: Vec<Record>,
-    /// The actions that the disk thread passes on once `records` and all earlier records are durable.
-    pub then: T,
-}
-
 /// A running disk thread. It ends when all senders of batches are dropped, the disk fails, or its output is closed.
 #[derive(Debug)]
 pub struct DiskThread {
     metrics: Arc<DiskMetrics>,
     stopped: oneshot::Receiver<Result<(), DiskFault>>,
-}
-
-/// Why the disk thread has failed. The replica must stop.
-#[derive(Debug, thiserror::Error)]
-pub enum DiskFault {
-    /// The journal could not be written.
-    #[error("the journal could not be written, so this replica must stop: {0}")]
-    Journal(#[from] JournalError),
-    /// The thread could not be started.
-    #[error("the disk thread could not be started: {0}")]
-    Start(#[source] std::io::Error),
-    /// The thread ended by a panic.
-    #[error("the disk thread panicked")]
-    Panicked,
 }
 
 /// Counters of the disk thread since its start.
@@ -296,7 +275,7 @@ mod tests {
     use std::sync::atomic::AtomicBool;
 
     use mod_smart::certificate::{Vote, VoteKind};
-    use mod_smart::{Digest, Epoch, GroupId, InstanceId};
+    use mod_smart::{Digest, Epoch, GroupId, InstanceId, Record};
     use tokio::time::timeout;
 
     use super::*;

@@ -26,7 +26,7 @@ use crate::keys::VoteKey;
 use crate::mesh::MeshHandle;
 use crate::session_number::session_of_now;
 
-pub(super) struct Performer {
+pub(super) struct EffectsTask {
     pub me: ReplicaId,
     pub vote_key: Arc<VoteKey>,
     pub mesh: MeshHandle,
@@ -61,7 +61,7 @@ pub(super) struct Inputs {
 /// acknowledges them.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-impl Performer {
+impl EffectsTask {
     /// Runs until the disk thread or the executor has ended.
     pub(super) async fn run(mut self, mut inputs: Inputs) {
         let mut retries = tokio::time::interval_at(Instant::now() + RETRY_INTERVAL, RETRY_INTERVAL);
@@ -171,7 +171,7 @@ impl Performer {
     }
 }
 
-impl Links for Performer {
+impl Links for EffectsTask {
     fn me(&self) -> ReplicaId {
         self.me
     }

@@ -22,7 +22,7 @@ pub(crate) struct VoteGuard<F> {
     /// The votes that the replica knows it has cast.
     pub votes: OwnVotes,
     /// Decides whether the group still has a quorum if this replica stops voting.
-    pub retreat: VoterWithdrawal,
+    pub withdrawal: VoterWithdrawal,
     pub lost_votes: LostVotesMarker,
     pub damage: Arc<DamageSeen>,
     pub faults: Faults<F>,
@@ -33,8 +33,8 @@ impl<F: From<HostFault>> VoteGuard<F> {
     /// restarts as if it had lost its disk, unless the group cannot tolerate one more non-voting member. Returns
     /// whether the replica must stop.
     pub(crate) async fn end(&mut self, instance: InstanceId) -> bool {
-        if !self.retreat.can_be_spared() {
-            tracing::error!(%instance, silent = self.retreat.silent(), "this replica has voted in an instance and does not know of it: its data folder is an older copy or runs twice. It goes on, because the group cannot bear one more silent member");
+        if !self.withdrawal.can_be_spared() {
+            tracing::error!(%instance, silent = self.withdrawal.silent(), "this replica has voted in an instance and does not know of it: its data folder is an older copy or runs twice. It goes on, because the group cannot bear one more silent member");
             return false;
         }
         // Write the marker file for lost votes before reporting the fault. The fault restarts the process at once, and
@@ -110,7 +110,7 @@ mod tests {
         let damage = Arc::<DamageSeen>::default();
         let mut guard = VoteGuard::<HostFault> {
             votes: OwnVotes::new(me),
-            retreat: VoterWithdrawal::new(me, View::flat(GroupId([0; 32]), 4).unwrap()),
+            withdrawal: VoterWithdrawal::new(me, View::flat(GroupId([0; 32]), 4).unwrap()),
             lost_votes: LostVotesMarker::of(&folder),
             damage: Arc::clone(&damage),
             faults: Faults::channel().0,

@@ -95,7 +95,7 @@ impl<A: Application, E: From<A::Fault>, M: Fn(Option<Vec<Bytes>>) -> Result<A, E
 
     async fn recover(self, journal: Arc<dyn Disk>) -> Result<Restored<A>, StartError<E>> {
         let group = self.view.group();
-        let states = disk(&self.dir.join(super::CHECKPOINTS))?;
+        let states = disk(&self.dir.join(CHECKPOINTS))?;
         let (checkpoints, opened, pieces) = match self.form {
             Form::Pieces => CheckpointStore::open_shared(states, group)?,
             Form::Whole => {
@@ -258,3 +258,6 @@ fn nonce<E>() -> Result<u64, StartError<E>> {
     rand::fill(&mut bytes).map_err(|_| StartError::Randomness)?;
     Ok(u64::from_be_bytes(bytes))
 }
+
+/// The folder of checkpoints, within [`super::ReplicaSetup::dir`].
+pub const CHECKPOINTS: &str = "checkpoints";

@@ -11,6 +11,7 @@ use tokio::sync::Semaphore;
 use crate::checkpoint::{CheckpointError, CheckpointStore, DamagedFile, KEPT};
 use crate::disk::DiskError;
 use crate::journal::{JournalError, JournalReader};
+use crate::log::pace::paced;
 use crate::mesh::MeshHandle;
 use crate::replica::clock::Clock;
 use crate::replica::decision_budget::DecisionBudget;
@@ -169,7 +170,7 @@ impl Serving {
             Err(error) if error.is_damage() => damage.note(&error.to_string(), &checkpoints),
             Err(error) => {
                 let member = mesh.ids().of(to);
-                crate::paced!(error!(%error, %from, member, "cannot read decisions for replica {to}"));
+                paced!(error!(%error, %from, member, "cannot read decisions for replica {to}"));
             }
         });
     }
@@ -183,7 +184,7 @@ impl Serving {
             Err(error @ CheckpointError::Damaged { .. }) => damage.note(&error.to_string(), &checkpoints),
             Err(error) => {
                 let member = mesh.ids().of(to);
-                crate::paced!(error!(%error, %instance, member, "cannot read a checkpoint for replica {to}"));
+                paced!(error!(%error, %instance, member, "cannot read a checkpoint for replica {to}"));
             }
         });
     }

@@ -10,7 +10,6 @@ use std::sync::Arc;
 use std::time::{Instant, SystemTime};
 
 use bytes::Bytes;
-use mod_smart::replica::StopReason;
 use mod_smart::{
     Action, Dropped, Event, GroupId, InstanceId, Message, Regency, Replica, ReplicaId, Request, Sealed, Time,
 };
@@ -18,6 +17,7 @@ use tokio::sync::{mpsc, watch};
 
 use self::distances::RoundTripUpdater;
 use self::transfers::Transfers;
+pub use crate::application::status::{RegencyChange, RegencyChanges, ReplicaStatus};
 use crate::fault::HostFault;
 use crate::net::directory::MemberIds;
 use crate::replica::actions::{Deferred, batches, name_open_sessions};
@@ -27,83 +27,6 @@ use crate::replica::disk_thread::queue::BatchSender;
 use crate::replica::drop_pace::DropPace;
 use crate::replica::observation::ProtocolMetrics;
 use crate::replica::own_votes::VoteGuard;
-
-/// A replica's state, for status displays.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct ReplicaStatus {
-    /// The current regency.
-    pub regency: Regency,
-    /// Whether the leader change into the current regency (its synchronization phase) has completed on this replica.
-    pub is_synced: bool,
-    /// The last regency whose leader change has completed on this replica. Until one has, the regency in which the
-    /// replica started.
-    pub regency_begun: Regency,
-    /// The last change of regency. `None` if there was none since the process started.
-    pub changed: Option<RegencyChange>,
-    /// Regencies that began here since the node started, by reason.
-    pub changes: RegencyChanges,
-    /// The leader of the current regency.
-    pub leader: ReplicaId,
-    /// The last delivered instance.
-    pub delivered: InstanceId,
-    /// When the last instance was delivered. `None` if that was before the process started.
-    pub progressed: Option<Instant>,
-    /// Whether the replica is non-voting because its disk was lost.
-    pub is_silent: bool,
-    /// Whether a state transfer is running, because the other members no longer keep the decisions that this replica
-    /// lacks.
-    pub is_transferring: bool,
-    /// The highest instance that another replica claims to have delivered.
-    pub highest_claimed: InstanceId,
-    /// Requests that are held and not yet ordered.
-    pub pending_requests: usize,
-    /// The total size of the pending requests.
-    pub pending_bytes: usize,
-    /// When the oldest pending request arrived, by the replica's clock.
-    pub pending_since: Option<Instant>,
-}
-
-/// How many leader changes this replica has completed, by the reason for which it left the previous regency.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct RegencyChanges([u64; REGENCY_REASONS.len() + 1]);
-
-impl RegencyChanges {
-    fn count(&mut self, reason: Option<StopReason>) {
-        let known = REGENCY_REASONS.iter().position(|(known, _)| Some(*known) == reason);
-        self.0[known.unwrap_or(REGENCY_REASONS.len())] += 1;
-    }
-
-    /// Each reason's label with its count, zero counts included.
-    pub fn iter(&self) -> impl Iterator<Item = (&'static str, u64)> {
-        let words = REGENCY_REASONS.iter().map(|(_, word)| *word).chain([UNKNOWN_REASON]);
-        words.zip(self.0)
-    }
-}
-
-/// The metric label of each reason for a leader change.
-const REGENCY_REASONS: [(StopReason, &str); 9] = [
-    (StopReason::Stalled, "stalled"),
-    (StopReason::Overtaken, "overtaken"),
-    (StopReason::Slow, "slow"),
-    (StopReason::Joined, "joined"),
-    (StopReason::Readmission, "readmission"),
-    (StopReason::Shown, "shown"),
-    (StopReason::HandedOver, "handed over"),
-    (StopReason::Resigned, "resigned"),
-    (StopReason::Absent, "absent"),
-];
-
-/// The label of a change whose reason the replica does not know.
-const UNKNOWN_REASON: &str = "unknown";
-
-/// A change of regency as observed by this replica.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct RegencyChange {
-    /// Why the replica requested the change or joined it.
-    pub reason: Option<StopReason>,
-    /// When the new regency began here.
-    pub at: SystemTime,
-}
 
 /// The two queues from which the replica task takes its events.
 #[derive(Debug)]
@@ -193,11 +116,11 @@ pub(crate) async fn run<F: From<HostFault>>(
         };
         let now = clock.now();
         round_trips.update(&mut replica, now);
-        outbox.vote_guard.retreat.note_received(&event);
+        outbox.vote_guard.withdrawal.note_received(&event);
         handle(&mut replica, now, event, &mut drops, &mut actions);
         for _ in 1..EVENTS_PER_BATCH_MAX {
             let Ok(event) = inbox.own.try_recv().or_else(|_| inbox.outside.try_recv()) else { break };
-            outbox.vote_guard.retreat.note_received(&event);
+            outbox.vote_guard.withdrawal.note_received(&event);
             handle(&mut replica, clock.now(), event, &mut drops, &mut actions);
         }
         // Fire the replica's timers here too. Otherwise a sender that keeps the inbox full would suppress the leader
@@ -205,14 +128,14 @@ pub(crate) async fn run<F: From<HostFault>>(
         if clock.now() >= replica.deadline() {
             replica.handle(clock.now(), Event::Wake, &mut actions);
         }
-        outbox.vote_guard.retreat.note_sent(&actions);
+        outbox.vote_guard.withdrawal.note_sent(&actions);
         if let Some(instance) = outbox.vote_guard.votes.note_all(&actions).filter(|_| !continues_despite_lost_votes) {
             let farewell =
-                Batch { records: Vec::new(), then: outbox.vote_guard.retreat.farewell().into_iter().collect() };
+                Batch { records: Vec::new(), then: outbox.vote_guard.withdrawal.farewell().into_iter().collect() };
             if outbox.batches.send(farewell).await.is_err() {
                 return;
             }
-            let missed = fall_silent(&mut inbox, &mut outbox.vote_guard).await;
+            let missed = pause_voting(&mut inbox, &mut outbox.vote_guard).await;
             // Show the replica as non-voting already, because recording the lost votes may have to wait for the disk.
             // If the replica goes on, its status is set anew below.
             status.send_modify(|known| known.is_silent = true);
@@ -268,10 +191,10 @@ fn handle(replica: &mut Replica, now: Time, event: Event, drops: &mut DropPace, 
 /// Pauses a replica that has found that it forgot votes: sends nothing for a while, and records which other members do
 /// not vote either. Requests and messages are dropped, because their senders repeat them on demand; the other events
 /// are returned.
-async fn fall_silent<F>(inbox: &mut Inbox, vote_guard: &mut VoteGuard<F>) -> Vec<Event> {
-    let (until, mut missed) = (tokio::time::Instant::now() + vote_guard.retreat.pause(), Vec::new());
+async fn pause_voting<F>(inbox: &mut Inbox, vote_guard: &mut VoteGuard<F>) -> Vec<Event> {
+    let (until, mut missed) = (tokio::time::Instant::now() + vote_guard.withdrawal.pause(), Vec::new());
     while let Ok(Some(event)) = tokio::time::timeout_at(until, inbox.outside.recv()).await {
-        vote_guard.retreat.note_received(&event);
+        vote_guard.withdrawal.note_received(&event);
         if !matches!(event, Event::Request(_) | Event::Message(_)) {
             missed.push(event);
         }
@@ -382,7 +305,7 @@ mod tests {
     fn vote_guard(me: ReplicaId, view: View) -> VoteGuard<HostFault> {
         VoteGuard {
             votes: OwnVotes::new(me),
-            retreat: VoterWithdrawal::new(me, view),
+            withdrawal: VoterWithdrawal::new(me, view),
             lost_votes: LostVotesMarker::of(std::path::Path::new("nowhere")),
             damage: Arc::default(),
             faults: crate::Faults::channel().0,
@@ -474,15 +397,5 @@ mod tests {
         }
         let is_status = |action: &Action| matches!(action, Action::Send(Recipients::Others, Message::Status(_)));
         assert_eq!(actions.iter().filter(|action| is_status(action)).count(), 1, "it is due once, at the beginning");
-    }
-
-    #[test]
-    fn changes_of_regency_are_counted_by_reason_and_those_without_one_as_well() {
-        let mut changes = RegencyChanges::default();
-        for reason in [Some(StopReason::Slow), Some(StopReason::Shown), None, Some(StopReason::Slow)] {
-            changes.count(reason);
-        }
-        let counted: Vec<_> = changes.iter().filter(|(_, count)| *count > 0).collect();
-        assert_eq!(counted, [("slow", 2), ("shown", 1), ("unknown", 1)]);
     }
 }

@@ -11,11 +11,14 @@ use std::error::Error;
 use bytes::Bytes;
 use mod_smart::codec::{Reader, Writer};
 use rcgen::{CertificateParams, CustomExtension, KeyPair, PublicKeyData as _};
+use rustls::CertificateError;
 use rustls_pki_types::CertificateDer;
 use x509_parser::asn1_rs::{OctetString, Oid, SerializeError, ToDer as _};
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
-use super::{Spki, TlsError, provider};
+use super::error::TlsError;
+use super::provider::provider;
+use super::spki::Spki;
 
 /// The ALPN name that a client offers beside its protocol to ask for the server's delegated certificate instead of its
 /// usual one. It is never negotiated.
@@ -39,6 +42,21 @@ pub enum DelegationError {
     /// TLS refuses the key or the certificate.
     #[error(transparent)]
     Tls(#[from] TlsError),
+}
+
+impl Spki {
+    /// The key by which the holder of a certificate is known. For a delegated certificate that is the long-term key
+    /// that has signed for it, and otherwise the certificate's own key.
+    ///
+    /// # Errors
+    /// The certificate does not parse.
+    pub fn of_owner(certificate: &CertificateDer<'_>) -> Result<Self, TlsError> {
+        owner_of(certificate).map_or_else(|| Self::of_certificate(certificate), Ok)
+    }
+}
+
+pub(super) fn presented_owner(certificate: &CertificateDer<'_>) -> Result<Spki, rustls::Error> {
+    Spki::of_owner(certificate).map_err(|_| CertificateError::BadEncoding.into())
 }
 
 /// Generates a TLS key and a self-signed certificate that acts for the long-term key `owner`. `sign` must sign with the
@@ -67,7 +85,7 @@ fn certify(key: &KeyPair, voucher: &[u8]) -> Result<CertificateDer<'static>, Del
 
 /// The long-term key that this certificate acts for: the one in its extension, if that key has signed the certificate's
 /// own key. `None` for any other certificate.
-pub(super) fn owner_of(certificate: &CertificateDer<'_>) -> Option<Spki> {
+fn owner_of(certificate: &CertificateDer<'_>) -> Option<Spki> {
     let (_, parsed) = X509Certificate::from_der(certificate).ok()?;
     let extension = parsed.get_extension_unique(&Oid::from(&OID).ok()?).ok()??;
     let (_, voucher) = OctetString::from_der(extension.value).ok()?;

@@ -15,8 +15,42 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tokio_util::sync::CancellationToken;
 
-use super::{TlsError, classify_io_error};
-use crate::net::tcp;
+use super::error::{TlsError, classify_io_error};
+use super::limits::HANDSHAKE_TIMEOUT;
+use crate::sockets::resolver::resolve;
+use crate::sockets::tcp;
+
+/// Connects to the first address of `host:port` that completes the handshake, within [`HANDSHAKE_TIMEOUT`].
+///
+/// # Errors
+/// The address is invalid, the server does not answer, or it fails authentication.
+pub async fn dial(address: &str, config: Arc<ClientConfig>) -> Result<TlsStream<TcpStream>, TlsError> {
+    dial_via(address, address, config).await
+}
+
+/// Connects to `dialled` within [`HANDSHAKE_TIMEOUT`], but uses the server name of `address` in the handshake.
+pub async fn dial_via(
+    address: &str,
+    dialled: &str,
+    config: Arc<ClientConfig>,
+) -> Result<TlsStream<TcpStream>, TlsError> {
+    let name = server_name(address)?;
+    let deadline = Instant::now() + HANDSHAKE_TIMEOUT;
+    let addresses = timeout_at(deadline, resolve(dialled)).await.map_err(|_| TlsError::TimedOut)??;
+    Dialling::new(name, config).first_among(addresses, deadline).await
+}
+
+/// The name a certificate must be valid for when `host:port` is dialled.
+pub(super) fn server_name(address: &str) -> Result<ServerName<'static>, TlsError> {
+    let wrong = || TlsError::Address(address.to_owned());
+    let (host, port) = address.rsplit_once(':').ok_or_else(wrong)?;
+    port.parse::<u16>().map_err(|_| wrong())?;
+    let host = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
+    // Go dials a host name whose last label is a number, but rustls refuses it as a server name. Send no name for such
+    // a host: a server with a pinned key needs none.
+    let unnamed = |_| ServerName::try_from(format!("{host}.x")).map(|_| std::net::Ipv4Addr::UNSPECIFIED.into());
+    ServerName::try_from(host.to_owned()).or_else(unnamed).map_err(|_| wrong())
+}
 
 /// One attempt to reach a TLS server, which tries each IP address of the server's name.
 pub(super) struct Dialling {

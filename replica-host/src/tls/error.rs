@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use rustls::CertificateError;
 
-use super::HANDSHAKE_TIMEOUT;
+use super::limits::HANDSHAKE_TIMEOUT;
 
 /// What goes wrong around TLS.
 #[derive(Debug, thiserror::Error)]
@@ -58,5 +58,13 @@ fn plain(error: &rustls::Error) -> String {
             format!("invalid peer certificate: {}", why.0)
         }
         _ => error.to_string(),
+    }
+}
+
+/// Separates TLS errors from real I/O errors, for the log. tokio-rustls wraps both in `io::Error`.
+pub(super) fn classify_io_error(error: io::Error) -> TlsError {
+    match error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>()) {
+        Some(inner) => TlsError::Protocol(inner.clone()),
+        None => TlsError::Io(error),
     }
 }

@@ -14,7 +14,8 @@ use rustls_pki_types::CertificateDer;
 
 use crate::files::credentials;
 use crate::tls::delegation::{self, ALPN_DELEGATE, DelegationError};
-use crate::tls::{Spki, TlsError};
+use crate::tls::error::TlsError;
+use crate::tls::spki::Spki;
 
 /// A certificate chain and the private key of its first certificate. Cloning is cheap.
 #[derive(Clone)]

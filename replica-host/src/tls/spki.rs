@@ -2,11 +2,12 @@
 
 use bytes::Bytes;
 use rustls::server::ParsedCertificate;
+use rustls::{CertificateError, CommonState};
 use rustls_pki_types::CertificateDer;
 use sha2::{Digest as _, Sha256};
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
-use super::{TlsError, delegation};
+use super::error::TlsError;
 
 /// A certificate's public key: its `SubjectPublicKeyInfo` in DER. What members of a group are pinned by.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -35,15 +36,6 @@ impl Spki {
         }
     }
 
-    /// The key by which the holder of a certificate is known. For a delegated certificate that is the long-term key
-    /// that has signed for it, and otherwise the certificate's own key.
-    ///
-    /// # Errors
-    /// The certificate does not parse.
-    pub fn of_owner(certificate: &CertificateDer<'_>) -> Result<Self, TlsError> {
-        delegation::owner_of(certificate).map_or_else(|| Self::of_certificate(certificate), Ok)
-    }
-
     /// The DER bytes.
     #[must_use]
     pub fn der(&self) -> &Bytes {
@@ -62,4 +54,17 @@ impl std::fmt::Debug for Spki {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "Spki({self})")
     }
+}
+
+/// The public key that the other side has proved to own; `None` if it presented no certificate. A private protocol
+/// refuses a peer without one.
+///
+/// # Errors
+/// The certificate does not parse.
+pub fn peer_spki(connection: &CommonState) -> Result<Option<Spki>, TlsError> {
+    connection.peer_certificates().and_then(<[_]>::first).map(Spki::of_certificate).transpose()
+}
+
+pub(super) fn presented(certificate: &CertificateDer<'_>) -> Result<Spki, rustls::Error> {
+    Spki::of_certificate(certificate).map_err(|_| CertificateError::BadEncoding.into())
 }

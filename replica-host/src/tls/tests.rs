@@ -1,10 +1,17 @@
 //! Handshakes over memory.
 #![allow(clippy::unwrap_used)]
 
-use std::assert_matches;
+use std::sync::Arc;
+use std::time::Duration;
+use std::{assert_matches, io};
 
+use rustls::{ClientConfig, ServerConfig};
+use rustls_pki_types::{CertificateDer, ServerName};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
 
+use super::dialling::{Dialling, server_name};
+use super::error::classify_io_error;
+use super::identity::TlsIdentity;
 use super::*;
 
 struct Made {

@@ -20,7 +20,10 @@ use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 use crate::log::pace::LogPace;
 use crate::log::printable::in_one_line;
-use crate::tls::{Spki, TlsError, presented_owner, provider};
+use crate::tls::delegation::presented_owner;
+use crate::tls::error::TlsError;
+use crate::tls::provider::provider;
+use crate::tls::spki::Spki;
 
 /// Decides which TLS client certificates a listener accepts if the operator has turned client authentication on.
 #[derive(Debug)]

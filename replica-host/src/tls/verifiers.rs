@@ -8,7 +8,21 @@ use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, OtherError, SignatureScheme};
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 
-use super::{ClientAuth, Spki, TlsError, presented, presented_owner};
+use super::delegation::presented_owner;
+use super::error::TlsError;
+use super::spki::{Spki, presented};
+use super::trusted_clients::TrustedClients;
+
+/// What the listener requires of a client during the handshake.
+#[derive(Clone, Debug)]
+pub enum ClientAuth {
+    /// Requests a certificate, and accepts any whose key the client holds, or none. The caller verifies it afterwards.
+    Requested,
+    /// A certificate that is presented must be one that [`TrustedClients`] accepts; a client need not present one.
+    VerifiedIfPresented(Arc<TrustedClients>),
+    /// A certificate that [`TrustedClients`] accepts must be presented.
+    Required(Arc<TrustedClients>),
+}
 
 /// The part of a certificate verifier that no policy changes: does the key sign this handshake? Only the key is
 /// taken from the certificate, because the functions of rustls that take a certificate refuse those of version 1.

@@ -4,9 +4,8 @@
 //! A client that sends faster than it is verified delays only itself: its pending work is bounded in bytes, and so is
 //! that of all clients together. Large frames wait for a permit before their bytes are read.
 
-use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use mod_smart::{FrontendId, GroupId};
@@ -15,32 +14,10 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use super::WorkPool;
+use super::pool::WorkPool;
+use super::quotas::{CLIENT_BYTES_MAX, CLIENTS_BYTES_MAX, JOB_BYTES_MIN, Share, lock};
 use crate::net::framing::{FRAME_BYTES_MAX, Frame, FrameError, FrameReader};
 use crate::tls::Spki;
-
-/// The shares of a pool's active clients, and the bounds for all of them together.
-#[derive(Debug)]
-pub(super) struct Clients {
-    shares: Mutex<BTreeMap<Spki, Weak<Share>>>,
-    /// Bytes that all clients together may have in flight.
-    quota: Arc<Semaphore>,
-    /// The permits for running large jobs. There are fewer than threads, unless there is only one, so that small jobs
-    /// are not held up.
-    large: Arc<Semaphore>,
-    /// The permits for holding a large frame in memory, which all clients that are not members share.
-    large_frames: Arc<Semaphore>,
-}
-
-/// One client's share of the pool: its quotas and its frontends' sessions.
-#[derive(Debug)]
-struct Share {
-    quota: Arc<Semaphore>,
-    large_frames: Arc<Semaphore>,
-    /// The permits for the threads that may verify this member's consensus messages at once, in all groups together.
-    threads: Arc<Semaphore>,
-    sessions: Mutex<BTreeMap<(GroupId, FrontendId), Arc<CancellationToken>>>,
-}
 
 /// One client's handle to a [`WorkPool`], through which it reads frames and runs jobs within its quotas.
 #[derive(Clone, Debug)]
@@ -69,7 +46,7 @@ pub struct ClientRoom {
 /// The registration of a frontend's current session. It tells the session when a later one of the same frontend has
 /// replaced it.
 #[derive(Debug)]
-pub struct Seat {
+pub struct RegisteredSession {
     share: Arc<Share>,
     frontend: (GroupId, FrontendId),
     taken: Arc<CancellationToken>,
@@ -79,36 +56,16 @@ pub struct Seat {
 /// memory. Keep the permits until the pool has capacity for the frame.
 pub type ReadFrame = (Option<Frame>, Option<Vec<OwnedSemaphorePermit>>);
 
-impl Clients {
-    /// The bounds for a pool with `threads` threads.
-    pub(super) fn new(threads: usize) -> Self {
-        Self {
-            shares: Mutex::default(),
-            quota: Arc::new(Semaphore::new(CLIENTS_BYTES_MAX)),
-            large: Arc::new(Semaphore::new(threads.saturating_sub(1).max(1))),
-            large_frames: Arc::new(Semaphore::new(COMMON_LARGE_FRAMES_MAX)),
-        }
-    }
-
-    fn share(&self, owner: &Spki, threads: usize) -> Arc<Share> {
-        let mut shares = lock(&self.shares);
-        if let Some(share) = shares.get(owner).and_then(Weak::upgrade) {
-            return share;
-        }
-        shares.retain(|_, share| share.strong_count() > 0);
-        let share = Arc::new(Share {
-            quota: Arc::new(Semaphore::new(CLIENT_BYTES_MAX)),
-            large_frames: Arc::new(Semaphore::new(LARGE_FRAMES_MAX)),
-            threads: Arc::new(Semaphore::new(threads.saturating_sub(1).max(1))),
-            sessions: Mutex::default(),
-        });
-        shares.insert(owner.clone(), Arc::downgrade(&share));
-        share
+impl WorkPool {
+    /// The share of the pool for the client that owns this key.
+    #[must_use]
+    pub fn client(&self, owner: Spki) -> ClientWork {
+        ClientWork::new(self.clone(), owner)
     }
 }
 
 impl ClientWork {
-    pub(super) fn new(pool: WorkPool, owner: Spki) -> Self {
+    fn new(pool: WorkPool, owner: Spki) -> Self {
         let share = pool.clients.share(&owner, pool.threads.count());
         let common_frames = Some(Arc::clone(&pool.clients.large_frames));
         Self { pool, owner, share, common_frames }
@@ -175,12 +132,12 @@ impl ClientWork {
 
     /// Registers a new session of a frontend, and ends any earlier one, whose connection was lost unnoticed.
     #[must_use]
-    pub fn sit(&self, group: GroupId, frontend: FrontendId) -> Seat {
+    pub fn sit(&self, group: GroupId, frontend: FrontendId) -> RegisteredSession {
         let taken = Arc::new(CancellationToken::new());
         if let Some(earlier) = lock(&self.share.sessions).insert((group, frontend), Arc::clone(&taken)) {
             earlier.cancel();
         }
-        Seat { share: Arc::clone(&self.share), frontend: (group, frontend), taken }
+        RegisteredSession { share: Arc::clone(&self.share), frontend: (group, frontend), taken }
     }
 }
 
@@ -197,14 +154,14 @@ impl ClientRoom {
     }
 }
 
-impl Seat {
+impl RegisteredSession {
     /// Waits until a later session of the same frontend has come.
     pub async fn taken(&self) {
         self.taken.cancelled().await;
     }
 }
 
-impl Drop for Seat {
+impl Drop for RegisteredSession {
     fn drop(&mut self) {
         let mut sessions = lock(&self.share.sessions);
         if sessions.get(&self.frontend).is_some_and(|registered| Arc::ptr_eq(registered, &self.taken)) {
@@ -229,37 +186,12 @@ pub(super) async fn read_unless_stalled<R: AsyncRead + Unpin>(
     }
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-/// Bytes that one client may have in flight; a larger job is taken alone. A correct frontend has sixteen requests of 1
-/// MiB in flight.
-pub const CLIENT_BYTES_MAX: usize = 32 << 20;
-
-/// The most bytes that all clients together may have in a pool: two of the largest frames, and capacity for other jobs
-/// beside them.
-pub const CLIENTS_BYTES_MAX: usize = 256 << 20;
-
 /// Frames and jobs above this size count as large. A large frame from a correct sender holds a single item, because
 /// request batches end at 1 MiB.
 pub const SMALL_BYTES_MAX: usize = 2 << 20;
 
-/// The most frames above [`SMALL_BYTES_MAX`] that one client may have in memory, partly read or waiting for capacity in
-/// the pool.
-pub const LARGE_FRAMES_MAX: usize = 2;
-
-/// Large frames that all non-members together may have in memory. They share a bound because an authority can issue any
-/// number of certificates.
-pub(super) const COMMON_LARGE_FRAMES_MAX: usize = 8;
-
 /// A large frame is making progress if this many of its bytes arrive within `STALLED_MAX`.
 const FRAME_STEP_BYTES: usize = 256 << 10;
 
-/// The least that a job counts towards the byte quotas, so that the number of jobs is bounded as well.
-pub(super) const JOB_BYTES_MIN: usize = 64 << 10;
-
 /// A large frame that makes no progress for this long is given up.
 const STALLED_MAX: Duration = Duration::from_secs(15);
-
-const _: () = assert!(CLIENTS_BYTES_MAX > 2 * FRAME_BYTES_MAX);

@@ -3,6 +3,8 @@
 #![allow(clippy::unwrap_used)]
 
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use futures::FutureExt as _;
 use tokio::io::AsyncWriteExt as _;
@@ -10,6 +12,7 @@ use tokio::time::timeout;
 
 use super::*;
 use crate::net::framing::{FrameReader, encode_frame};
+use crate::tls::Spki;
 
 fn key(number: u8) -> Spki {
     Spki::from_der(vec![number].into())
@@ -83,7 +86,7 @@ async fn many_certificates_have_few_large_frames_in_memory_and_members_do_not_wa
             .unwrap()
     };
     let mut held = Vec::new();
-    for number in 0..client::COMMON_LARGE_FRAMES_MAX {
+    for number in 0..quotas::COMMON_LARGE_FRAMES_MAX {
         held.push(read(pool.client(key(number as u8))).await);
     }
     assert!(timeout(Duration::from_millis(50), read(pool.client(key(100)))).await.is_err());

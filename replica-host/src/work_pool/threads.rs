@@ -7,11 +7,12 @@
 //! The queue is as long as its users let it become: each of them counts jobs or bytes before it hands a job over.
 
 use std::collections::VecDeque;
-use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{io, thread};
+
+use crate::log::pace::paced;
 
 /// A fixed set of threads. They end once this is dropped and the queued jobs are done.
 #[derive(Debug)]
@@ -126,7 +127,7 @@ impl Shared {
             // A panic affects only its job: the caller learns that no result comes.
             if catch_unwind(AssertUnwindSafe(job)).is_err() {
                 // Rate-limited, because whoever sent the input that caused the panic can send it again.
-                crate::paced!(error!(pool = self.name, "a job panicked"));
+                paced!(error!(pool = self.name, "a job panicked"));
             }
         }
     }

@@ -2,7 +2,10 @@
 
 use std::assert_matches;
 
+use mod_smart::checkpoint::{ChunkedState, Chunking, Snapshot};
+
 use super::*;
+use crate::checkpoint::file::Version;
 use crate::checkpoint::retention::SCRUBBED_PER_SAVE;
 
 const PIECE_BYTES: usize = 16 << 10;

@@ -6,7 +6,7 @@ use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::fmt::FormatFields;
 use tracing_subscriber::fmt::format::{DefaultFields, Writer};
 
-use super::printable;
+use super::escape::printable;
 
 /// A formatter for `tracing_subscriber` that writes an event's message and fields as usual, but escaped to one line of
 /// bounded length.

@@ -3,22 +3,23 @@
 use std::assert_matches;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use mod_smart::codec::{CodecError, Reader};
 use tokio::io::{ReadHalf, WriteHalf};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
+use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::*;
-use crate::keys::PinnedKey;
-use crate::keys::VoteKey;
-use crate::net::directory::{Contact, Contacts};
-use crate::net::framing::{FIRST_NOTICE, Frame};
-use crate::net::framing::{FRAME_BYTES_MAX, FrameReader, FrameWriter};
+use crate::keys::{PinnedKey, VoteKey, VoteKeys};
+use crate::net::directory::{Contact, Contacts, Directory};
+use crate::net::framing::{FIRST_NOTICE, FRAME_BYTES_MAX, Frame, FrameReader, FrameWriter};
 use crate::net::listener::{Acceptors, Listener, ListenerHandle, ListenerLimits, Security, acceptor};
 use crate::test_keys::{TestKey, certificate, pinned};
+use crate::tls::identity::TlsIdentity;
 use crate::tls::{self, ALPN_MESH, ClientAuth, ServerTrust, Spki};
 
 const DEADLINE: Duration = Duration::from_secs(60);

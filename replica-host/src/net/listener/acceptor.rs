@@ -6,8 +6,8 @@ use std::sync::Arc;
 use rustls_pki_types::CertificateDer;
 use tokio::sync::mpsc;
 
-use super::Socket;
 use super::places::{Admission, Owner, Peer, PlaceLimits, Places, Priority};
+use super::socket::Socket;
 use crate::tls::Spki;
 
 /// A connection that an acceptor has admitted.

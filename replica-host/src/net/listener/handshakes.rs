@@ -4,17 +4,50 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
+use arc_swap::ArcSwapOption;
 use rustls_pki_types::CertificateDer;
 use tokio::net::TcpStream;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep_until, timeout};
 use tokio_rustls::server::TlsStream;
 
-use super::acceptor::{Accepted, Acceptor};
+use super::acceptor::{Accepted, Acceptor, Acceptors};
+use super::counters::{LiveCounters, count};
 use super::places::{Admission, Owner, Place, Priority};
-use super::{Shared, Socket, count};
+use super::socket::Socket;
 use crate::tls::{self, Protocol, TlsError};
+
+/// The bounds on one listener's TLS handshakes.
+#[derive(Clone, Copy, Debug)]
+pub struct ListenerLimits {
+    /// How long a handshake may take; more than [`tls::HANDSHAKE_TIMEOUT`] is of no effect.
+    pub handshake_time_max: Duration,
+    /// Handshakes that may run at once.
+    pub handshakes_max: usize,
+    /// How long a handshake is safe from eviction by a newer one.
+    pub handshake_fair_time: Duration,
+}
+
+impl Default for ListenerLimits {
+    fn default() -> Self {
+        Self {
+            handshake_time_max: tls::HANDSHAKE_TIMEOUT,
+            handshakes_max: 256,
+            handshake_fair_time: Duration::from_secs(1),
+        }
+    }
+}
+
+/// What the handshakes of one listener share with its handle.
+#[derive(Debug)]
+pub(super) struct Shared {
+    pub(super) tls: ArcSwapOption<rustls::ServerConfig>,
+    pub(super) acceptors: Acceptors,
+    pub(super) limits: ListenerLimits,
+    pub(super) tally: LiveCounters,
+}
 
 pub(super) struct Handshakes {
     shared: Arc<Shared>,

@@ -79,7 +79,7 @@ impl PlaceLimits {
 #[derive(Debug)]
 pub(super) struct Places {
     limits: PlaceLimits,
-    taken: Mutex<BTreeMap<Peer, Vec<Arc<Presence>>>>,
+    taken: Mutex<BTreeMap<Peer, Vec<Arc<Activity>>>>,
 }
 
 /// One connection's slot among the open connections that an acceptor allows. Freed when dropped.
@@ -87,12 +87,12 @@ pub(super) struct Places {
 pub(super) struct Place {
     places: Arc<Places>,
     peer: Peer,
-    pub(super) presence: Arc<Presence>,
+    pub(super) activity: Arc<Activity>,
 }
 
 /// When a connection was last active, and whether it has been evicted.
 #[derive(Debug, Default)]
-pub(super) struct Presence {
+pub(super) struct Activity {
     /// When the connection last received something, in milliseconds since the first connection of this process.
     last_read_ms: AtomicU64,
     pub(super) dismissal: CancellationToken,
@@ -130,14 +130,14 @@ impl Places {
         if let Some(owner) = evicted {
             evict_idlest(&mut taken, &owner);
         }
-        let presence = Arc::new(Presence::default());
-        presence.touch();
-        taken.entry(peer.clone()).or_default().push(Arc::clone(&presence));
-        let place = Place { places: Arc::clone(self), peer, presence };
+        let activity = Arc::new(Activity::default());
+        activity.touch();
+        taken.entry(peer.clone()).or_default().push(Arc::clone(&activity));
+        let place = Place { places: Arc::clone(self), peer, activity };
         if has_evicted { Admission::AfterEviction(place) } else { Admission::Free(place) }
     }
 
-    fn choose_eviction(&self, taken: &BTreeMap<Peer, Vec<Arc<Presence>>>, peer: &Peer) -> Eviction {
+    fn choose_eviction(&self, taken: &BTreeMap<Peer, Vec<Arc<Activity>>>, peer: &Peer) -> Eviction {
         let own = taken.get(peer).map_or(0, Vec::len);
         let own_max = match peer.priority {
             Priority::Stranger => self.limits.strangers_max,
@@ -179,7 +179,7 @@ impl Places {
         }
         let now = now_ms();
         let idlest =
-            |places: &[Arc<Presence>]| places.iter().map(|presence| presence.idle(now)).max().unwrap_or_default();
+            |places: &[Arc<Activity>]| places.iter().map(|activity| activity.idle(now)).max().unwrap_or_default();
         let candidates = of_lowest().filter(|(other, _)| own == 0 || *other == peer);
         let idlest = candidates.map(|(other, places)| (other, idlest(places))).max_by_key(|(_, idle)| *idle);
         match idlest {
@@ -188,7 +188,7 @@ impl Places {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<Peer, Vec<Arc<Presence>>>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<Peer, Vec<Arc<Activity>>>> {
         self.taken.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -200,7 +200,7 @@ enum Eviction {
     Impossible,
 }
 
-fn evict_idlest(taken: &mut BTreeMap<Peer, Vec<Arc<Presence>>>, owner: &Peer) {
+fn evict_idlest(taken: &mut BTreeMap<Peer, Vec<Arc<Activity>>>, owner: &Peer) {
     let Some(places) = taken.get_mut(owner) else { return };
     let now = now_ms();
     let idlest = (0..places.len()).max_by_key(|at| (places[*at].idle(now), std::cmp::Reverse(*at)));
@@ -216,7 +216,7 @@ impl Drop for Place {
     fn drop(&mut self) {
         let mut taken = self.places.lock();
         let Some(places) = taken.get_mut(&self.peer) else { return };
-        places.retain(|presence| !Arc::ptr_eq(presence, &self.presence));
+        places.retain(|activity| !Arc::ptr_eq(activity, &self.activity));
         if places.is_empty() {
             taken.remove(&self.peer);
         }
@@ -232,7 +232,7 @@ impl Owner {
     }
 }
 
-impl Presence {
+impl Activity {
     /// Notes that the connection has just received bytes, which resets its idle time.
     pub(super) fn touch(&self) {
         self.last_read_ms.store(now_ms(), Ordering::Relaxed);
@@ -302,7 +302,7 @@ mod tests {
     }
 
     fn stays(place: &Place) -> bool {
-        !place.presence.is_evicted(Half::Reading, Waker::noop())
+        !place.activity.is_evicted(Half::Reading, Waker::noop())
     }
 
     #[test]
@@ -352,7 +352,7 @@ mod tests {
         let (places, early) = filled(Duration::from_millis(40));
         std::thread::sleep(Duration::from_millis(60));
         for place in [&early[0], &early[1], &early[3]] {
-            place.presence.touch();
+            place.activity.touch();
         }
         let newcomer = enter(&places, Priority::Client, 9).unwrap();
         assert!(stays(&newcomer));

@@ -56,12 +56,12 @@ impl Socket {
     /// under this token, or each new connection of its peer leaves a task and a socket behind.
     #[must_use]
     pub fn dismissal(&self) -> CancellationToken {
-        self.place.presence.dismissal.child_token()
+        self.place.activity.dismissal.child_token()
     }
 
     /// Fails once the connection is evicted, and wakes a waiting task then.
     fn check(&self, half: Half, cx: &Context<'_>) -> io::Result<()> {
-        if self.place.presence.is_evicted(half, cx.waker()) {
+        if self.place.activity.is_evicted(half, cx.waker()) {
             return Err(io::Error::new(io::ErrorKind::ConnectionAborted, "its place went to another connection"));
         }
         Ok(())
@@ -89,7 +89,7 @@ impl AsyncRead for Socket {
         let before = buffer.filled().len();
         let read = forward!(self, stream => stream.poll_read(cx, buffer));
         if buffer.filled().len() > before {
-            self.place.presence.touch();
+            self.place.activity.touch();
         }
         read
     }

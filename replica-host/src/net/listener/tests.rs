@@ -15,7 +15,7 @@ use super::*;
 use crate::net::test_clock::HeldClock;
 use crate::test_keys::certificate;
 use crate::tls::identity::TlsIdentity;
-use crate::tls::{ALPN_FRONTEND, ALPN_GRPC, ALPN_MESH, ClientAuth, ServerTrust, Spki, TlsError};
+use crate::tls::{self, ALPN_FRONTEND, ALPN_GRPC, ALPN_MESH, ClientAuth, ServerTrust, Spki, TlsError};
 
 const DEADLINE: Duration = Duration::from_secs(60);
 

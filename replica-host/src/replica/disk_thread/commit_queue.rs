@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use mod_smart::{Action, Digest, Epoch, InstanceId, Message, Record, Statement};
 
-use super::Batch;
+use super::batch::Batch;
 use crate::journal::limits::COMMIT_REQUESTS_BYTES_MAX;
 
 /// The class of a batch, which decides which others it may overtake in the queue.

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use tokio::sync::mpsc;
 
-use super::Batch;
+use super::batch::Batch;
 
 /// Sends batches to the disk thread, or straight to the effects task.
 #[derive(Debug)]

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// A fair queue of jobs `J`, with one line for each client `K`.
 #[derive(Debug)]
-pub(super) struct Turns<K, J> {
+pub(super) struct FairQueue<K, J> {
     lines: BTreeMap<K, VecDeque<(u64, J)>>,
     /// The waiting clients, ordered by the virtual time (cost served) at which their next job ends.
     order: BTreeSet<(u64, K)>,
@@ -15,13 +15,13 @@ pub(super) struct Turns<K, J> {
     now: u64,
 }
 
-impl<K, J> Default for Turns<K, J> {
+impl<K, J> Default for FairQueue<K, J> {
     fn default() -> Self {
         Self { lines: BTreeMap::new(), order: BTreeSet::new(), now: 0 }
     }
 }
 
-impl<K: Ord + Clone, J> Turns<K, J> {
+impl<K: Ord + Clone, J> FairQueue<K, J> {
     /// Appends a job of this cost to the client's queue.
     pub(super) fn push(&mut self, client: K, cost: u64, job: J) {
         let line = self.lines.entry(client.clone()).or_default();
@@ -51,46 +51,50 @@ mod tests {
 
     #[test]
     fn each_client_is_served_in_its_order_and_none_waits_for_all_work_of_another() {
-        let mut turns = Turns::default();
+        let mut fair_queue = FairQueue::default();
         for number in 0..4 {
-            turns.push("busy", 10, number);
+            fair_queue.push("busy", 10, number);
         }
-        turns.push("late", 10, 100);
-        turns.push("late", 10, 101);
-        let done: Vec<_> = std::iter::from_fn(|| turns.pop()).collect();
+        fair_queue.push("late", 10, 100);
+        fair_queue.push("late", 10, 101);
+        let done: Vec<_> = std::iter::from_fn(|| fair_queue.pop()).collect();
         assert_eq!(done, [0, 100, 1, 101, 2, 3]);
     }
 
     #[test]
     fn whoever_has_large_work_waits_for_many_small_ones() {
-        let mut turns = Turns::default();
+        let mut fair_queue = FairQueue::default();
         for number in 0..2 {
-            turns.push("large", 1000, number);
+            fair_queue.push("large", 1000, number);
         }
         for number in 100..105 {
-            turns.push("small", 300, number);
+            fair_queue.push("small", 300, number);
         }
-        let done: Vec<_> = std::iter::from_fn(|| turns.pop()).collect();
+        let done: Vec<_> = std::iter::from_fn(|| fair_queue.pop()).collect();
         assert_eq!(done, [100, 101, 102, 0, 103, 104, 1]);
-        turns.push("large", 1, 2);
-        turns.push("newcomer", 1, 200);
-        assert_eq!((turns.pop(), turns.pop(), turns.pop()), (Some(2), Some(200), None), "the past is forgotten");
+        fair_queue.push("large", 1, 2);
+        fair_queue.push("newcomer", 1, 200);
+        assert_eq!(
+            (fair_queue.pop(), fair_queue.pop(), fair_queue.pop()),
+            (Some(2), Some(200), None),
+            "the past is forgotten"
+        );
     }
 
     #[test]
     fn clients_with_one_job_at_a_time_starve_neither_a_backlog_nor_large_jobs() {
         for cost in [10, 1000] {
-            let mut turns = Turns::default();
+            let mut fair_queue = FairQueue::default();
             for (client, cost) in [("backlog", cost), ("backlog", cost), ("backlog", cost), ("one", 10), ("two", 10)] {
-                turns.push(client, cost, client);
+                fair_queue.push(client, cost, client);
             }
             // Its three jobs, and as much work of each other client.
             for _ in 0..3 + 2 * (3 * cost / 10) {
-                if let Some(client) = turns.pop().filter(|client| *client != "backlog") {
-                    turns.push(client, 10, client);
+                if let Some(client) = fair_queue.pop().filter(|client| *client != "backlog") {
+                    fair_queue.push(client, 10, client);
                 }
             }
-            assert!(!turns.lines.contains_key("backlog"), "jobs of cost {cost} still wait");
+            assert!(!fair_queue.lines.contains_key("backlog"), "jobs of cost {cost} still wait");
         }
     }
 }

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 /// The evidence, from the links with one peer, that the peer or this node runs as two processes.
 #[derive(Debug, Default)]
-pub(super) struct Twins {
+pub(super) struct DuplicateDetector {
     /// How often the peer's inbound link was replaced by a new one while still up.
     replacements: Streak,
     /// The addresses that the peer's last two inbound links came from.
@@ -20,7 +20,7 @@ pub(super) struct Twins {
     cuts: Streak,
 }
 
-impl Twins {
+impl DuplicateDetector {
     /// Notes that the peer has dialled us from `source`. Resets the count of our lost outbound links, because the peer
     /// may have restarted, which would explain them.
     pub(super) fn on_inbound(&mut self, source: IpAddr) {
@@ -37,7 +37,7 @@ impl Twins {
     }
 
     /// A message with the evidence and the remedy, if the peer seems to run as two processes.
-    pub(super) fn sign_of_peer(&self) -> Option<String> {
+    pub(super) fn warning_about_peer(&self) -> Option<String> {
         let [Some(older), Some(newer)] = self.sources else { return None };
         let (one, other) = (older.min(newer), older.max(newer));
         let sign = || format!("links with its key, from {one} and from {other}, keep replacing each other. {REMEDY}");
@@ -52,7 +52,7 @@ impl Twins {
 
 /// A message with the evidence and the remedy, if this node seems to run as two processes. `cutting` is how many of its
 /// `peers` keep closing its links. They must be a majority, so that faulty peers cannot raise the warning alone.
-pub(super) fn sign_of_self(cutting: usize, peers: usize) -> Option<String> {
+pub(super) fn warning_about_self(cutting: usize, peers: usize) -> Option<String> {
     (2 * cutting > peers).then(|| format!("most members keep closing its links, as they do for a newer one. {REMEDY}"))
 }
 
