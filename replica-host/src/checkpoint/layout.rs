@@ -1,6 +1,7 @@
-//! Where the chunks of a stored state are.
+//! In which checkpoint files, and at which offsets, the chunks of a stored state are.
 //!
-//! A state that was cut by piece lists its chunks. Its file holds only those that it does not take from older files:
+//! The file of a state that is chunked with `Chunking::ByPiece` lists all chunks, but holds only those that the state
+//! does not reuse from older files:
 //!
 //! ```text
 //! count u32 | count times (digest 32 | file u64 | offset u64 | length u32) | own chunks
@@ -10,6 +11,7 @@
 //! needed. So dead chunks at most double the space that a state takes, and moving live ones at most doubles the writes.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use mod_smart::checkpoint::{ChunkedState, Manifest};
@@ -18,8 +20,9 @@ use mod_smart::limits::{STATE_CHUNK_BYTES, STATE_CHUNKS_MAX};
 use mod_smart::{Digest, InstanceId};
 
 use super::file::{HEAD_BYTES, OVERHEAD_BYTES};
+use crate::disk::{DiskError, DiskFile};
 
-/// The chunks of a state, in order.
+/// The digests and the storage locations of a state's chunks, in the order of the state.
 #[derive(Debug)]
 pub(super) struct Layout {
     pub(super) manifest: Manifest,
@@ -28,7 +31,14 @@ pub(super) struct Layout {
     pub(super) files: BTreeMap<InstanceId, u64>,
 }
 
-/// Where a chunk is.
+/// The open file of a stored state, and where the state's chunks are. The content was verified once.
+#[derive(Clone, Debug)]
+pub(super) struct StateFile {
+    pub(super) file: Arc<dyn DiskFile>,
+    pub(super) layout: Arc<Layout>,
+}
+
+/// The location of a chunk: the checkpoint whose file holds it, and the byte range in that file.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Place {
     pub(super) file: InstanceId,
@@ -48,7 +58,8 @@ impl Layout {
         Self { manifest, places, files: BTreeMap::from([(file, OVERHEAD_BYTES + bytes as u64)]) }
     }
 
-    /// Lays out a state that takes what it can from the usable files of `donor`. Returns the content of its file too.
+    /// Lays out a state so that it reuses as many chunks as it can from the files of the older state `donor`, as far as
+    /// `is_usable` allows them. Also returns the content of the new state's own file.
     pub(super) fn listed(
         file: InstanceId,
         state: &ChunkedState,
@@ -79,7 +90,8 @@ impl Layout {
         (Self { manifest, places, files }, content)
     }
 
-    /// Reads the list at the start of a file's content. The caller fills in `files`.
+    /// Decodes the list of chunks at the start of a state file's content. The caller must fill in the file sizes,
+    /// `files`.
     pub(super) fn decode(file: InstanceId, content: Bytes) -> Result<Self, CodecError> {
         let entries = Reader::new(content).list(STATE_CHUNKS_MAX, ENTRY_BYTES, |reader| {
             let digest = Digest(reader.array()?);
@@ -95,8 +107,8 @@ impl Layout {
         Ok(Self { manifest, places, files: BTreeMap::new() })
     }
 
-    /// The chunks of this layout that a state with the manifest `wanted` should reuse, and the sizes of their files. A
-    /// file qualifies only if at least half of it is needed.
+    /// The stored chunks that a new state with the manifest `wanted` should reuse from this layout, and the sizes of
+    /// their files. A file qualifies only if the new state needs at least half of it.
     fn offer(
         &self,
         wanted: &Manifest,
@@ -114,7 +126,19 @@ impl Layout {
     }
 }
 
+/// Reads chunk `index` of a state from the file that holds it. `None` if the file is too short or the chunk's digest
+/// does not match.
+pub(super) fn read_verified(file: &dyn DiskFile, layout: &Layout, index: u32) -> Result<Option<Vec<u8>>, DiskError> {
+    let place = layout.places[index as usize];
+    if place.offset.saturating_add(place.bytes.into()) > file.len()? {
+        return Ok(None);
+    }
+    let mut chunk = vec![0; place.bytes as usize];
+    file.read_at(place.offset, &mut chunk)?;
+    Ok(layout.manifest.has(index, &chunk).then_some(chunk))
+}
+
 const ENTRY_BYTES: usize = 32 + 8 + 8 + 4;
 
-/// Most bytes of the list of chunks.
+/// The size limit of the list of chunks at the start of a state file.
 pub(super) const TABLE_BYTES_MAX: u64 = (4 + ENTRY_BYTES * STATE_CHUNKS_MAX) as u64;

@@ -7,9 +7,12 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use super::{DirDisk, Disk, DiskError, DiskFile, MemDisk};
+use super::dir::DirDisk;
+use super::error::DiskError;
+use super::interface::{Disk, DiskFile};
+use super::mem::MemDisk;
 
-/// A directory with changes in memory. Clones share them.
+/// A directory that is only read, with all changes to it kept in memory. Clones share the changes.
 #[derive(Clone, Debug)]
 pub struct OverlayDisk {
     below: Arc<DirDisk>,
@@ -18,7 +21,7 @@ pub struct OverlayDisk {
     untouched: Arc<Mutex<BTreeSet<String>>>,
 }
 
-/// A file that was untouched when it was opened.
+/// A file that was opened in the real directory. Its first change copies it into memory.
 #[derive(Debug)]
 struct OverlayFile {
     disk: OverlayDisk,

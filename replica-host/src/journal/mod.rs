@@ -2,9 +2,12 @@
 //!
 //! Records ([`mod_smart::Record`]) are appended to segments, `journal-000000.log` and so on. [`Journal::append`]
 //! collects, [`Journal::commit`] makes everything collected durable with one write and one sync (group commit). A
-//! journal has one writer; [`JournalReader`]s give decisions to replicas that lack them, and [`Truncator`]s delete the
-//! segments before a checkpoint's mark, both from any thread. [`set_aside`] moves a damaged journal out of the way,
-//! whole.
+//! journal has one writer; [`JournalReader`]s give decisions to replicas that lack them, and [`Truncator`]s delete old
+//! segments, both from any thread. [`set_aside`] moves a damaged journal out of the way, whole.
+//!
+//! A *body* is the record of a client's request. A checkpoint's *mark* is a record that is written when the checkpoint
+//! is requested or installed; the journal is truncated only before marks. A *packed* body has its repeated X.509
+//! certificates replaced by numbers.
 //!
 //! Invariants:
 //! - A commit lies in one segment, and a segment is durable in full before the next one is made.
@@ -35,6 +38,7 @@ mod error;
 mod frame;
 mod index;
 pub mod limits;
+mod options;
 pub mod owner;
 mod reader;
 mod replay;
@@ -43,363 +47,19 @@ mod segment;
 mod segment_name;
 mod start;
 mod survey;
-mod watch;
-
-use std::sync::Arc;
-use std::time::{Duration, Instant};
-
-use bodies::Bodies;
-pub(crate) use correction::correct_flipped_bits;
-pub use error::JournalError;
-use frame::{HEAD_BYTES, Position};
-use index::Index;
-use limits::{BUFFER_BYTES_MAX, RECORD_BYTES_MAX};
-use mod_smart::{GroupId, InstanceId, Record, ReplicaId};
-use reader::Shared;
-pub use reader::{JournalReader, Truncator};
-pub use replay::Replay;
-pub use segment::Format;
-use segment::Segment;
-pub use segment_name::exists_in;
-pub use start::set_aside;
-use survey::{End, Survey, make_durable};
-use watch::Watch;
-
-use crate::dictionary::Packer;
-use crate::disk::{Disk, DiskError, DiskFile};
-
-/// The writer of a journal.
-#[derive(Debug)]
-pub struct Journal {
-    disk: Arc<dyn Disk>,
-    group: GroupId,
-    options: JournalOptions,
-    /// The replica to record as the journal's [`owner`] when the next decision is written.
-    pending_owner: Option<ReplicaId>,
-    shared: Arc<Shared>,
-    bodies: Bodies,
-    segment: Arc<Segment>,
-    /// Knows the X.509 certificates that were written to the current segment since it was opened.
-    packer: Packer,
-    /// By how many bytes packing has shortened the segment.
-    saved: usize,
-    /// Checksum of the last frame.
-    chain: u32,
-    /// Offsets up to which the current segment is synced, committed and written: `synced <= committed <= written`. The
-    /// first two differ only with [`Durability::None`].
-    synced: u32,
-    committed: u32,
-    written: u32,
-    /// Appended frames that are not written yet. They belong at offset `written`.
-    buffer: Vec<u8>,
-    /// Decisions of the pending commit. They and `marks` enter the readers' index when the commit is done.
-    decided: Vec<(InstanceId, Position)>,
-    marks: Vec<(InstanceId, u32)>,
-    commit: Commit,
-    /// The size of the pending commit, with packed bodies at their full length.
-    uncommitted_bytes: u64,
-    is_stopped: bool,
-    watch: Watch,
-}
-
-/// How a journal is kept.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct JournalOptions {
-    /// Whether commits are synced.
-    pub durability: Durability,
-    /// Bytes after which a segment takes no further commit. Packed bodies count with their full length, so that
-    /// reading a segment takes no longer in one format than in the other.
-    pub segment_bytes: u32,
-    /// The format to write. An opened segment of an earlier format takes no further commit.
-    pub format: Format,
-    /// The most undecided bodies whose positions are in memory. See [`limits::BODIES_WAITING_MAX`].
-    pub bodies_waiting_max: usize,
-    /// How many decided bodies keep their positions in memory. See [`limits::BODIES_RECENT_MAX`].
-    pub bodies_recent_max: usize,
-    /// The most decisions whose positions are in memory. See [`limits::DECISIONS_INDEXED_MAX`].
-    pub decisions_indexed_max: usize,
-}
-
-impl Default for JournalOptions {
-    fn default() -> Self {
-        Self {
-            durability: Durability::Full,
-            segment_bytes: limits::SEGMENT_BYTES,
-            format: Format::Plain,
-            bodies_waiting_max: limits::BODIES_WAITING_MAX,
-            bodies_recent_max: limits::BODIES_RECENT_MAX,
-            decisions_indexed_max: limits::DECISIONS_INDEXED_MAX,
-        }
-    }
-}
-
-/// What a commit promises.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Durability {
-    /// Everything in a commit survives a loss of power.
-    #[default]
-    Full,
-    /// Nothing is synced: for comparison only. A loss of power can leave a journal that does not open.
-    None,
-}
-
-/// What one commit wrote.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Commit {
-    /// Records written.
-    pub records: u64,
-    /// Bytes written, frame heads included.
-    pub bytes: u64,
-    /// How long the sync took, if there was one.
-    pub sync: Option<Duration>,
-}
-
-/// What was found when the journal was opened.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Summary {
-    /// Segments in the journal.
-    pub segments: u64,
-    /// Records in the journal.
-    pub records: u64,
-    /// Bytes of records, without frames.
-    pub bytes: u64,
-    /// The torn tail that was cut off, if any.
-    pub torn: Option<Torn>,
-}
-
-/// A tail that was torn by a loss of power. Nothing in it had been acted on.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Torn {
-    pub segment: u32,
-    /// The offset at which the segment was cut off.
-    pub offset: u64,
-    /// How many bytes were lost.
-    pub bytes: u64,
-}
-
-impl Journal {
-    /// Opens the journal of a group, or begins it. All of it is read and verified; a torn end is cut off and noted in
-    /// the summary. The [`Replay`] yields what a replica needs that starts from the checkpoint after instance `after`:
-    /// in the order of the journal, every body that may still be ordered and all records that are not bodies.
-    ///
-    /// # Errors
-    /// The disk fails; the journal is damaged ([`JournalError::is_damage`]), and then nothing was changed; or it is
-    /// another group's or another version's.
-    pub fn open(
-        disk: Arc<dyn Disk>,
-        group: GroupId,
-        options: JournalOptions,
-        after: InstanceId,
-    ) -> Result<(Self, Replay), JournalError> {
-        let mut survey = Survey::of(&*disk, group, options, after)?;
-        let index = std::mem::replace(&mut survey.index, Index::new(0, 0));
-        let shared = Arc::new(Shared::new(Arc::clone(&disk), group, index));
-        for (instance, digest, place) in std::mem::take(&mut survey.forgotten) {
-            match shared.locate(digest, place)? {
-                Some(body) => survey.mark_for_replay(body),
-                // The body may have been in the truncated part of the journal. The replica decides whether that
-                // matters.
-                None if survey.first > 0 => {}
-                None => return Err(JournalError::BodyMissing { instance, digest }),
-            }
-        }
-        // Remove the leftover of an interrupted segment restoration, which only takes space.
-        if disk.open(watch::COPY_NAME).is_ok() {
-            drop(disk.remove(watch::COPY_NAME));
-        }
-        let replay = Replay::new(Arc::clone(&shared), &mut survey);
-        let End { segment, offset, chain, saved } = survey.end;
-        let synced = if options.durability == Durability::Full { offset } else { 0 };
-        let mut journal = Self {
-            disk,
-            group,
-            options,
-            pending_owner: None,
-            shared,
-            bodies: survey.bodies,
-            segment,
-            packer: Packer::default(),
-            saved,
-            chain,
-            synced,
-            committed: offset,
-            written: offset,
-            buffer: Vec::new(),
-            decided: Vec::new(),
-            marks: Vec::new(),
-            commit: Commit::default(),
-            uncommitted_bytes: 0,
-            is_stopped: false,
-            watch: Watch::default(),
-        };
-        journal.hold_closed();
-        Ok((journal, replay))
-    }
-
-    /// Notes this replica as the [`owner`] before the next decision is written.
-    pub(crate) const fn claim_at_next_decision(&mut self, me: ReplicaId) {
-        self.pending_owner = Some(me);
-    }
-
-    /// A reader of what is committed.
-    #[must_use]
-    pub fn reader(&self) -> JournalReader {
-        JournalReader::new(Arc::clone(&self.shared))
-    }
-
-    /// A handle that deletes the segments which a checkpoint has made unnecessary.
-    #[must_use]
-    pub fn truncator(&self) -> Truncator {
-        Truncator::new(Arc::clone(&self.shared))
-    }
-
-    #[must_use]
-    pub const fn durability(&self) -> Durability {
-        self.options.durability
-    }
-
-    /// Bytes appended since the last commit. Packed bodies count with their full length.
-    #[must_use]
-    pub const fn uncommitted_bytes(&self) -> u64 {
-        self.uncommitted_bytes
-    }
-
-    /// Takes a record into the next commit.
-    ///
-    /// # Errors
-    /// The record is too large, and was not taken; the disk failed, and the journal has stopped; or it had stopped.
-    pub fn append(&mut self, record: &Record) -> Result<(), JournalError> {
-        self.guarded(|journal| journal.try_append(record))
-    }
-
-    /// Makes everything appended durable. Without anything appended it does nothing.
-    ///
-    /// # Errors
-    /// The disk failed: nothing of this commit may be acted upon, and the journal has stopped. Or it had stopped.
-    pub fn commit(&mut self) -> Result<Commit, JournalError> {
-        self.guarded(Self::try_commit)
-    }
-
-    fn guarded<T>(&mut self, run: impl FnOnce(&mut Self) -> Result<T, JournalError>) -> Result<T, JournalError> {
-        if self.is_stopped {
-            return Err(JournalError::Stopped);
-        }
-        let result = run(self);
-        if let Err(JournalError::Disk(_)) = &result {
-            self.stop();
-        }
-        result
-    }
-
-    fn try_append(&mut self, record: &Record) -> Result<(), JournalError> {
-        if let Some(me) = self.pending_owner.take_if(|_| matches!(record, Record::Decided(_))) {
-            owner::claim(&*self.disk, me)?;
-        }
-        let is_full = self.committed as usize + self.saved >= self.options.segment_bytes as usize;
-        if self.commit.records == 0 && (is_full || self.segment.format < self.options.format) {
-            self.roll()?;
-        }
-        let encoded = record.encode_in_parts();
-        let requests = if let Record::Decided(decided) = record { &decided.requests[..] } else { &[] };
-        let size = entry::size(requests.len(), &encoded);
-        let offset = self.written as usize + self.buffer.len();
-        // Allow for twice the size, because packing can make a record a little longer.
-        if size > RECORD_BYTES_MAX || offset + HEAD_BYTES + 2 * size > u32::MAX as usize {
-            return Err(JournalError::TooLarge { bytes: size });
-        }
-        let bodies: Vec<_> = requests.iter().map(|digest| self.bodies.on_decided(*digest)).collect();
-        let may_pack = self.segment.format == Format::Packed && matches!(record, Record::Body(_));
-        let head = self.segment.stamp.push(&mut self.buffer, offset as u32, self.chain, self.synced, |buffer| {
-            if !(may_pack && entry::push_packed(buffer, &mut self.packer, offset + HEAD_BYTES, &encoded)) {
-                entry::push(buffer, &bodies, &encoded);
-            }
-        });
-        self.on_record(record, Position { segment: self.segment.number, offset: offset as u32, length: head.length });
-        self.saved += size.saturating_sub(head.length as usize);
-        self.chain = head.checksum;
-        self.commit.records += 1;
-        self.commit.bytes += HEAD_BYTES as u64 + u64::from(head.length);
-        self.uncommitted_bytes += (HEAD_BYTES + size) as u64;
-        if self.buffer.len() >= BUFFER_BYTES_MAX {
-            self.write()?;
-        }
-        Ok(())
-    }
-
-    /// Keeps the positions of bodies, decisions and marks.
-    fn on_record(&mut self, record: &Record, position: Position) {
-        match record {
-            Record::Body(request) => self.bodies.on_body(request.digest(), position),
-            Record::Decided(decided) => self.decided.push((decided.proof.instance(), position)),
-            Record::Mark(instance) => self.marks.push((*instance, position.segment)),
-            _ => {}
-        }
-        self.bodies.bound(self.options.bodies_waiting_max, self.options.bodies_recent_max);
-    }
-
-    fn try_commit(&mut self) -> Result<Commit, JournalError> {
-        if self.commit.records == 0 {
-            return Ok(Commit::default());
-        }
-        self.write()?;
-        if self.options.durability == Durability::Full {
-            let start = Instant::now();
-            self.segment.file.sync()?;
-            self.commit.sync = Some(start.elapsed());
-            self.synced = self.written;
-        }
-        self.committed = self.written;
-        let mut index = self.shared.index();
-        index.committed = (self.segment.number, self.committed);
-        for (instance, position) in self.decided.drain(..) {
-            index.on_decided(instance, position);
-        }
-        for (instance, segment) in self.marks.drain(..) {
-            index.on_mark(instance, segment);
-        }
-        self.uncommitted_bytes = 0;
-        Ok(std::mem::take(&mut self.commit))
-    }
-
-    fn write(&mut self) -> Result<(), DiskError> {
-        if self.buffer.is_empty() {
-            return Ok(());
-        }
-        self.segment.file.write_at(u64::from(self.written), &self.buffer)?;
-        self.written += self.buffer.len() as u32;
-        self.buffer.clear();
-        self.buffer.shrink_to(2 * BUFFER_BYTES_MAX);
-        Ok(())
-    }
-
-    /// Goes on in a new segment, which is durable with its name before it takes a record.
-    fn roll(&mut self) -> Result<(), JournalError> {
-        let number = self.segment.number.checked_add(1).ok_or(JournalError::Full)?;
-        let file = self.disk.create(&segment::name(number))?;
-        self.roll_into(file, number)
-    }
-
-    fn roll_into(&mut self, file: Arc<dyn DiskFile>, number: u32) -> Result<(), JournalError> {
-        let segment = Segment::begin(file, number, self.group, self.chain, self.options.format)?;
-        make_durable(&*self.disk, &segment, self.options)?;
-        self.watch.closed = Some((Arc::clone(&self.segment), self.committed));
-        let End { segment, offset, chain, saved } = End::at_begin(segment);
-        (self.segment, self.chain, self.packer, self.saved) = (segment, chain, Packer::default(), saved);
-        (self.committed, self.written) = (offset, offset);
-        self.synced = if self.options.durability == Durability::Full { offset } else { 0 };
-        Ok(())
-    }
-
-    /// A failed sync can leave bytes in the page cache that never reached the disk, and a later read would take them
-    /// for durable. Nothing acted on them, so they are truncated if the disk allows it.
-    fn stop(&mut self) {
-        self.is_stopped = true;
-        if let Err(error) = self.segment.file.truncate(u64::from(self.committed)) {
-            tracing::warn!(%error, "what a failed commit wrote could not be taken back");
-        }
-    }
-}
-
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests;
+mod watch;
+mod writer;
+
+pub(crate) use correction::correct_flipped_bits;
+pub use error::JournalError;
+pub use options::{Durability, JournalOptions};
+pub use reader::{JournalReader, Truncator};
+pub use replay::Replay;
+pub use segment::Format;
+pub use segment_name::exists_in;
+pub use start::set_aside;
+pub use survey::{Summary, Torn};
+pub use writer::{Commit, Journal};

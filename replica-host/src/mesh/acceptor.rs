@@ -16,9 +16,10 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::frame::{Hello, MESH_VERSION, MeshFrame, Refusal};
-use super::inbound::{self, GreetingReject};
+use super::handle::MeshHandle;
+use super::inbound::{self, HelloReject};
 use super::limits::{GREETINGS_PER_KEY_MAX, HELLO_TIME_MAX, REFUSAL_TIME_MAX};
-use super::{MeshHandle, Shared};
+use super::shared::Shared;
 use crate::log::pace::LogPace;
 use crate::log::printable::truncated;
 use crate::net::framing::{FrameReader, FrameWriter, HELLO_FRAME_BYTES_MAX, REASON_BYTES_MAX};
@@ -37,12 +38,14 @@ pub struct MeshAcceptor {
 #[derive(Debug, Default)]
 struct Inner {
     meshes: Mutex<BTreeMap<GroupId, Arc<Shared>>>,
-    /// Permits for connections that have not sent their Hello, per known key. Only those in use are kept.
+    /// For each member's TLS key, the permits that bound its connections which have not sent their Hello yet. Entries
+    /// without such connections are removed.
     places: Mutex<BTreeMap<Spki, Arc<Semaphore>>>,
-    /// Separate from `member_pace`, so that log lines about strangers do not crowd out those about members.
+    /// Rate-limits the warnings about connections with unknown keys. It is separate from `member_pace`, so that they do
+    /// not crowd out those about members.
     stranger_pace: LogPace,
     member_pace: LogPace,
-    tally: Tally,
+    tally: LiveCounters,
 }
 
 /// The outcomes of inbound connections.
@@ -52,7 +55,8 @@ pub struct MeshAcceptorCounters {
     pub accepted: u64,
     /// Connections with a certificate that no group names.
     pub strangers: u64,
-    /// Connections beyond the limit for one key, or that sent no Hello in time, or sent something else.
+    /// Connections that were closed because too many of the same key awaited their Hello, or because no valid Hello
+    /// came in time.
     pub garbled: u64,
     /// Hellos of another version of the protocol.
     pub versions: u64,
@@ -60,14 +64,14 @@ pub struct MeshAcceptorCounters {
     pub groups: u64,
     /// Hellos of a replica under a certificate that the group's configuration does not name for it.
     pub pins: u64,
-    /// Hellos whose vote key binding was rejected.
+    /// Hellos with an invalid or conflicting statement (binding) of the sender's vote key.
     pub bindings: u64,
     /// Hellos of a replica that is kept out for a while, because it sent garbage.
     pub banned: u64,
 }
 
 #[derive(Debug, Default)]
-struct Tally {
+struct LiveCounters {
     accepted: AtomicU64,
     strangers: AtomicU64,
     garbled: AtomicU64,
@@ -84,7 +88,7 @@ impl MeshAcceptor {
         Self::default()
     }
 
-    /// Takes links for this mesh from now on.
+    /// Begins to accept the connections that peers dial for this mesh's group.
     pub fn open(&self, mesh: &MeshHandle) {
         self.inner.meshes().insert(mesh.group(), Arc::clone(&mesh.shared));
     }
@@ -121,7 +125,7 @@ impl MeshAcceptor {
         }
     }
 
-    /// The outcomes so far.
+    /// How many inbound connections were accepted so far, and how many were refused for each reason.
     #[must_use]
     pub fn counters(&self) -> MeshAcceptorCounters {
         let tally = &self.inner.tally;
@@ -173,7 +177,8 @@ impl Inner {
         known
     }
 
-    /// A permit for a connection that has not sent its Hello yet.
+    /// Takes one of the few permits for connections of `key` that have not sent their Hello yet. `None` if all are in
+    /// use.
     fn place(&self, key: &Spki) -> Option<OwnedSemaphorePermit> {
         let mut places = self.places.lock().unwrap_or_else(PoisonError::into_inner);
         places.retain(|known, semaphore| known == key || semaphore.available_permits() < GREETINGS_PER_KEY_MAX);
@@ -181,13 +186,14 @@ impl Inner {
         Arc::clone(semaphore).try_acquire_owned().ok()
     }
 
-    /// Reads and verifies the Hello. `None` if there will be no link.
+    /// Reads and verifies the Hello, the first frame of an inbound connection. If that fails, sends the reason and
+    /// returns `None`.
     async fn greet(&self, connection: Accepted, key: &Spki) -> Option<(Arc<Shared>, Hello, Reader, Writer)> {
         let peer = connection.peer;
         let (near, far) = tokio::io::split(connection.socket);
         let (mut reader, mut writer) = (FrameReader::new(near, HELLO_FRAME_BYTES_MAX), FrameWriter::new(far));
         let received = timeout(HELLO_TIME_MAX, read_hello(&mut reader)).await;
-        let verified = received.unwrap_or(Err(GreetingReject::Silent)).and_then(|hello| {
+        let verified = received.unwrap_or(Err(HelloReject::Silent)).and_then(|hello| {
             let mesh = self.meshes().get(&hello.group).cloned();
             let mesh = mesh.ok_or_else(|| self.not_served(&hello))?;
             inbound::verify_hello(&mesh, &hello, key)?;
@@ -206,25 +212,27 @@ impl Inner {
         }
     }
 
-    /// Why there is no mesh of the group that a Hello names.
-    fn not_served(&self, hello: &Hello) -> GreetingReject {
+    /// The refusal for a Hello that names a group which this node does not run. If a group here has the same members
+    /// under other settings, the refusal names the difference.
+    fn not_served(&self, hello: &Hello) -> HelloReject {
         let differs = |mesh: &Arc<Shared>| mesh.parameters.difference(&hello.terms, "node");
         match self.meshes().values().find_map(differs) {
-            Some(difference) => GreetingReject::Settings(hello.group, difference),
-            None => GreetingReject::Group(hello.group),
+            Some(difference) => HelloReject::Settings(hello.group, difference),
+            None => HelloReject::Group(hello.group),
         }
     }
 
-    fn on_reject(&self, reject: &GreetingReject, peer: SocketAddr, key: &Spki) {
+    fn on_reject(&self, reject: &HelloReject, peer: SocketAddr, key: &Spki) {
         let counter = match reject {
-            GreetingReject::Silent | GreetingReject::Garbled(_) => &self.tally.garbled,
-            GreetingReject::Version(_) => &self.tally.versions,
-            GreetingReject::Group(_) | GreetingReject::Settings(..) => &self.tally.groups,
-            GreetingReject::Replica(_) | GreetingReject::Pin(_) => &self.tally.pins,
-            GreetingReject::Binding(_) => &self.tally.bindings,
-            // Neither counted nor logged: members do not end a group at the same moment.
-            GreetingReject::Ended(_) => return,
-            GreetingReject::Banned => &self.tally.banned,
+            HelloReject::Silent | HelloReject::Garbled(_) => &self.tally.garbled,
+            HelloReject::Version(_) => &self.tally.versions,
+            HelloReject::Group(_) | HelloReject::Settings(..) => &self.tally.groups,
+            HelloReject::Replica(_) | HelloReject::Pin(_) => &self.tally.pins,
+            HelloReject::Binding(_) => &self.tally.bindings,
+            // A dial for a group that has ended here is neither counted nor logged, because members do not end a group
+            // at the same moment.
+            HelloReject::Ended(_) => return,
+            HelloReject::Banned => &self.tally.banned,
         };
         counter.fetch_add(1, Ordering::Relaxed);
         if let Some(held_back) = self.member_pace.due() {
@@ -233,17 +241,17 @@ impl Inner {
     }
 }
 
-async fn read_hello(reader: &mut Reader) -> Result<Hello, GreetingReject> {
-    let frame = reader.read_frame().await.map_err(|error| GreetingReject::Garbled(error.to_string()))?;
-    let frame = frame.ok_or_else(|| GreetingReject::Garbled("closed before the Hello".to_owned()))?;
+async fn read_hello(reader: &mut Reader) -> Result<Hello, HelloReject> {
+    let frame = reader.read_frame().await.map_err(|error| HelloReject::Garbled(error.to_string()))?;
+    let frame = frame.ok_or_else(|| HelloReject::Garbled("closed before the Hello".to_owned()))?;
     match MeshFrame::decode(frame)? {
         MeshFrame::Hello(hello) => Ok(hello),
-        _ => Err(GreetingReject::Garbled("the first frame is not a Hello".to_owned())),
+        _ => Err(HelloReject::Garbled("the first frame is not a Hello".to_owned())),
     }
 }
 
 /// Sends the reason for the refusal, best effort.
-async fn refuse<W: AsyncWrite + Unpin>(writer: &mut FrameWriter<W>, reject: &GreetingReject) {
+async fn refuse<W: AsyncWrite + Unpin>(writer: &mut FrameWriter<W>, reject: &HelloReject) {
     // Truncate the reason: the dialler cannot decode a longer one, and the settings of a large group could exceed the
     // limit.
     let reason = truncated(&reject.to_string(), REASON_BYTES_MAX).to_owned();

@@ -36,7 +36,7 @@ pub struct PeerCounters {
     pub frames_in: u64,
     /// Bytes of consensus frames read.
     pub bytes_in: u64,
-    /// Frames dropped for newer ones, or as outdated.
+    /// Outgoing frames that were dropped unsent: because the queue was full, or because the link was down for too long.
     pub dropped: u64,
     /// Bytes that wait to be sent.
     pub queued_bytes: u64,
@@ -64,7 +64,7 @@ impl PeerCounters {
 
 /// The live counters of the links with one peer.
 #[derive(Debug, Default)]
-pub(super) struct Meter {
+pub(super) struct LinkCounters {
     connected: AtomicBool,
     heard: AtomicU64,
     links: AtomicU64,
@@ -80,7 +80,7 @@ pub(super) struct Meter {
     round_trips: Mutex<RoundTrips>,
 }
 
-impl Meter {
+impl LinkCounters {
     pub(super) fn on_connected(&self) {
         self.connected.store(true, Ordering::Relaxed);
         *self.refused.lock().unwrap_or_else(PoisonError::into_inner) = None;

@@ -10,18 +10,21 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, sleep_until, timeout};
 
+use super::event::MeshEvent;
 use super::frame::{Hello, MeshFrame, MeshFrameError};
-use super::gossip::Gossip;
-use super::limits::HELLO_TIME_MAX;
-use super::{MeshEvent, MeshLimits, PeerState, Shared};
+use super::gossip::SentVoteKeys;
+use super::limits::{HELLO_TIME_MAX, MeshLimits};
+use super::peer::PeerState;
+use super::shared::Shared;
 use crate::keys::BindError;
 use crate::net::directory::DialError;
 use crate::net::framing::{COALESCE_BYTES, FrameError, FrameReader, FrameWriter, HELLO_FRAME_BYTES_MAX};
 use crate::net::restart::needs_restart;
 use crate::tls::ALPN_MESH;
 
-/// After a short-lived link, the next dial waits `redial_min`, but at most this long, even if the peer shows that it is
-/// up. Otherwise the peer could have links made and cut without a pause.
+/// The cap on the minimum pause before redialling after a short-lived link. That pause is `redial_min` or this,
+/// whichever is shorter, and holds even if the peer shows that it is up. Otherwise the peer could have links made and
+/// cut without a pause.
 const REDIAL_DELAY_MAX: Duration = Duration::from_millis(50);
 
 /// Keeps a link to the peer up until the mesh ends.
@@ -37,7 +40,7 @@ pub(super) async fn keep_dialling(shared: Arc<Shared>, peer: Arc<PeerState>) {
         () = stop.cancelled() => {}
     }
     peer.meter.on_disconnected();
-    forget_outdated(&peer);
+    drop_queued_frames(&peer);
 }
 
 async fn redial(shared: &Shared, peer: &PeerState) {
@@ -70,18 +73,20 @@ async fn redial(shared: &Shared, peer: &PeerState) {
     }
 }
 
-/// Notes the loss of an established link, and warns if such losses suggest that this node runs twice.
+/// Notes that an established outbound link was lost. Warns if such losses suggest that a second process runs with this
+/// node's keys.
 fn on_cut(shared: &Shared, peer: &PeerState) {
-    peer.twins().on_cut();
-    if let Some(sign) = shared.sign_of_own_twin()
-        && let Some(held_back) = shared.twin_pace.due()
+    peer.duplicates().on_cut();
+    if let Some(sign) = shared.duplicate_warning()
+        && let Some(held_back) = shared.duplicate_pace.due()
     {
         tracing::warn!(held_back, "this node may run twice: {sign}");
     }
 }
 
-/// Waits before the next attempt, and returns the wait after that. A peer that shows up, even during a failed attempt,
-/// is dialled at once and the back-off is reset: it may be gone again soon, and what it misses must be resent later.
+/// Waits before the next dial, and returns the back-off for the one after. If the peer has dialled us, even during the
+/// failed attempt, the wait ends at once and the back-off is reset: the peer may be gone again soon, and what it misses
+/// must be resent later.
 async fn pause(limits: &MeshLimits, peer: &PeerState, wait: Duration, up: &mut watch::Receiver<u64>) -> Duration {
     let wait_max = if peer.meter.is_heard() { limits.redial_heard_max } else { limits.redial_max };
     let wait = wait.min(wait_max);
@@ -107,11 +112,12 @@ async fn run_once(
     };
     let up_since = Instant::now();
     if up_since - down_since > shared.limits.outdated_after {
-        forget_outdated(peer);
+        drop_queued_frames(peer);
     }
     peer.meter.on_connected();
     peer.signal_link_up();
-    // Ignore the signal that our own link has just raised: it is no reason to dial again.
+    // The link-up signal makes this dialer skip its back-off. Ignore the one that our own link has just raised: it is
+    // no reason to dial again.
     up.mark_unchanged();
     if shared.events.send(MeshEvent::Connected(peer.replica)).await.is_err() {
         return (LinkEnd::EventsClosed, None);
@@ -122,8 +128,8 @@ async fn run_once(
             end = read_answers(shared, peer, &mut reader) => end,
         }
     };
-    // Rate-limited, so that a peer that cuts every link cannot fill the log. A link gets both its lines or none, so the
-    // last line is true.
+    // The log lines are rate-limited, so that a peer that cuts every link cannot fill the log. A link's end is logged
+    // only if its start was, so the last line about the peer is true.
     let (replica, mut is_logged) = (peer.replica, false);
     let log = |held_back: u64| {
         is_logged = true;
@@ -163,7 +169,7 @@ async fn dial(
     Ok((reader, writer))
 }
 
-/// The control messages that one connection has sent.
+/// The application's control messages as last sent on one connection, so that only changed ones are sent again.
 #[derive(Default)]
 struct SentControlMessages(Vec<Bytes>);
 
@@ -193,7 +199,7 @@ fn on_answer(shared: &Shared, peer: &PeerState, answer: MeshFrame) -> Result<(),
     Ok(())
 }
 
-fn forget_outdated(peer: &PeerState) {
+fn drop_queued_frames(peer: &PeerState) {
     let mut dropped = 0;
     while peer.outbox.pop().is_some() {
         dropped += 1;
@@ -202,7 +208,7 @@ fn forget_outdated(peer: &PeerState) {
 }
 
 async fn write_frames<W: AsyncWrite + Unpin>(shared: &Shared, peer: &PeerState, mut writer: FrameWriter<W>) -> LinkEnd {
-    let mut gossip = Gossip::new(Arc::clone(&shared.keyring), [shared.me, peer.replica]);
+    let mut gossip = SentVoteKeys::new(Arc::clone(&shared.keyring), [shared.me, peer.replica]);
     let mut control = SentControlMessages::default();
     let mut pings = interval(shared.limits.ping_interval);
     pings.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -233,7 +239,7 @@ async fn write_frames<W: AsyncWrite + Unpin>(shared: &Shared, peer: &PeerState, 
     }
 }
 
-/// `first` and the frames queued behind it, until they fill one write.
+/// Returns `first` and as many further frames from the peer's outbox as fill one write.
 fn waiting(peer: &PeerState, first: Bytes) -> Vec<Bytes> {
     let mut bytes = first.len();
     let mut frames = vec![first];
@@ -272,7 +278,7 @@ async fn read_answers<R: AsyncRead + Unpin>(shared: &Shared, peer: &PeerState, r
 }
 
 /// Logs a failed dial, rate-limited so that a peer that is down for hours does not fill the log. The limit is separate
-/// from that of links, so that failures hide no link.
+/// from that for established links, so that failures do not suppress the line about a link that comes up.
 fn log_failure(shared: &Shared, peer: &PeerState, end: &LinkEnd) {
     let (replica, member, address) = (peer.replica, peer.member(), peer.addresses());
     if shared.is_quiescent.load(Ordering::Relaxed) {
@@ -317,7 +323,8 @@ impl LinkEnd {
     fn refusal(&self) -> Option<String> {
         match self {
             Self::Refused(why) => Some(why.clone()),
-            // The peer has proved its key in TLS, and closes the connection of a stranger without giving a reason.
+            // An unanswered Hello counts as a refusal: the peer has proved its key in TLS, and it closes connections
+            // with unknown keys without giving a reason.
             Self::Unanswered => Some(self.to_string()),
             _ => None,
         }

@@ -1,7 +1,7 @@
 //! Sends a peer the members' vote keys that it has not received on this connection.
 //!
-//! The keyring is the only list. A link remembers what it has sent and sends the difference, at its start and after
-//! each change. So nothing is queued, nothing is lost with a connection, and nothing is sent twice on one.
+//! A link remembers which vote keys it has sent, and sends the others from the keyring at its start and after each
+//! change. So nothing is queued, nothing is lost with a connection, and nothing is sent twice on one.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,25 +15,25 @@ use crate::keys::VoteKeys;
 
 /// The vote keys that one connection has sent.
 #[derive(Debug)]
-pub(super) struct Gossip {
+pub(super) struct SentVoteKeys {
     keyring: Arc<VoteKeys>,
     changes: watch::Receiver<u64>,
     ends: [ReplicaId; 2],
     vote_keys: BTreeSet<(ReplicaId, [u8; 32])>,
 }
 
-impl Gossip {
-    /// The state of a new connection, on which nothing is sent yet. The replicas in `ends` know each other's bindings
-    /// from the Hellos.
+impl SentVoteKeys {
+    /// The state of a new connection, on which no vote key is sent yet. The keys of `ends`, the two replicas that it
+    /// connects, are never sent: they know each other's from the Hellos.
     pub(super) fn new(keyring: Arc<VoteKeys>, ends: [ReplicaId; 2]) -> Self {
         let mut changes = keyring.changes();
         changes.mark_changed();
         Self { keyring, changes, ends, vote_keys: BTreeSet::new() }
     }
 
-    /// Waits until there may be something to send. The first call returns at once. Cancel-safe.
+    /// Waits until the keyring may have a vote key that is not sent yet. The first call returns at once. Cancel-safe.
     pub(super) async fn changed(&mut self) {
-        // The sender lives in `keyring`, so the channel never closes.
+        // This error cannot occur: the channel's sender lives in the keyring, which `self` keeps alive.
         if self.changes.changed().await.is_err() {
             std::future::pending().await
         }
@@ -70,12 +70,12 @@ mod tests {
             binding.inspect(|binding| keyring.bind(binding).unwrap()).unwrap()
         };
         let (short, long) = (bind(2, 160), bind(3, 1024));
-        let gossip = || Gossip::new(keyring.clone(), [ReplicaId(0), ReplicaId(1)]);
+        let gossip = || SentVoteKeys::new(keyring.clone(), [ReplicaId(0), ReplicaId(1)]);
         let read = |bytes: Bytes| {
             let frame = Frame { kind: bytes[4], payload: bytes.slice(5..) };
             (frame.kind >= FIRST_NOTICE, MeshFrame::decode(frame).unwrap())
         };
-        let told = |mut gossip: Gossip| gossip.new_vote_keys().into_iter().map(read).collect::<Vec<_>>();
+        let told = |mut gossip: SentVoteKeys| gossip.new_vote_keys().into_iter().map(read).collect::<Vec<_>>();
         let both = [(false, MeshFrame::Binding(short)), (true, MeshFrame::Binding(long))];
         assert_eq!(told(gossip()), both);
     }

@@ -11,16 +11,19 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
+use super::dialer;
+use super::event::{Credit, MeshEvent};
 use super::frame::{Hello, MESH_VERSION, MeshFrame, MeshFrameError};
 use super::limits::READ_PAUSE;
-use super::{Credit, MeshEvent, PeerState, Shared, dialer};
+use super::peer::PeerState;
+use super::shared::Shared;
 use crate::keys::BindError;
 use crate::net::framing::{FIRST_NOTICE, FRAME_BYTES_MAX, Frame, FrameError, FrameReader, FrameWriter};
 use crate::tls::Spki;
 
 /// Why a Hello is rejected.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum GreetingReject {
+pub(super) enum HelloReject {
     #[error("no Hello in time")]
     Silent,
     #[error("{0}")]
@@ -43,7 +46,7 @@ pub(super) enum GreetingReject {
     Banned,
 }
 
-impl From<MeshFrameError> for GreetingReject {
+impl From<MeshFrameError> for HelloReject {
     fn from(error: MeshFrameError) -> Self {
         match error {
             MeshFrameError::Version(version) => Self::Version(version),
@@ -53,25 +56,25 @@ impl From<MeshFrameError> for GreetingReject {
 }
 
 /// May the owner of this TLS key have a link as the replica that its Hello names?
-pub(super) fn verify_hello(shared: &Shared, hello: &Hello, key: &Spki) -> Result<(), GreetingReject> {
-    let peer = shared.peers.get(&hello.replica).ok_or(GreetingReject::Replica(hello.replica))?;
+pub(super) fn verify_hello(shared: &Shared, hello: &Hello, key: &Spki) -> Result<(), HelloReject> {
+    let peer = shared.peers.get(&hello.replica).ok_or(HelloReject::Replica(hello.replica))?;
     if !peer.directory.is_client_key(hello.replica, key) {
-        return Err(GreetingReject::Pin(hello.replica));
+        return Err(HelloReject::Pin(hello.replica));
     }
     if shared.stop.is_cancelled() {
         shared.is_wanted.store(true, Ordering::Relaxed);
-        return Err(GreetingReject::Ended(shared.group));
+        return Err(HelloReject::Ended(shared.group));
     }
     if peer.is_banned() {
-        return Err(GreetingReject::Banned);
+        return Err(HelloReject::Banned);
     }
     if hello.binding.replica != hello.replica {
-        return Err(GreetingReject::Pin(hello.replica));
+        return Err(HelloReject::Pin(hello.replica));
     }
     Ok(shared.keyring.bind(&hello.binding)?)
 }
 
-/// Receives until the link, or the mesh, ends.
+/// Answers a peer's verified Hello, and then receives its frames until the link or the mesh ends.
 pub(super) async fn run_link<R, W>(
     shared: &Shared,
     from: ReplicaId,
@@ -192,7 +195,8 @@ async fn on_frame(shared: &Shared, peer: &Arc<PeerState>, frame: Frame) -> Resul
 async fn on_control_message(shared: &Shared, peer: &PeerState, frame: Frame) -> Result<Next, LinkEnd> {
     let (replica, member) = (peer.replica, peer.member());
     let noted = shared.announcements.on_notice(shared.me, replica, frame);
-    // The link stays, because operators change a setting on one node after another.
+    // A differing setting is logged but does not close the link, because operators change a setting on one node after
+    // another.
     if let Some(difference) = noted.map_err(|error| LinkEnd::Garbage("malformed", error.to_string()))?
         && let Some(held_back) = peer.setting_pace.due()
     {
@@ -202,8 +206,9 @@ async fn on_control_message(shared: &Shared, peer: &PeerState, frame: Frame) -> 
     Ok(Next::Read)
 }
 
-/// Counts and logs a rejected vote key, which need not be the peer's fault: a malicious replica may have sent the peer
-/// another vote key. So the link stays, and a flood only slows down its sender.
+/// Counts and logs a vote key that a peer has passed on and the keyring refuses. That need not be the peer's fault: a
+/// malicious replica may have told it another vote key than us. So the link stays, and a short pause slows down a
+/// flood.
 async fn reject_binding(peer: &PeerState, why: &str) {
     peer.meter.on_reject("binding");
     if let Some(held_back) = peer.gossip_pace.due() {
@@ -221,7 +226,7 @@ enum Next {
 enum LinkEnd {
     /// The connection is closed, broken or silent.
     Lost,
-    /// The peer has dialled again, or a later stage rejected one of its messages.
+    /// The peer has dialled again, or the link was closed because one of its messages failed verification.
     Replaced,
     Stopping,
     /// The peer sent what no correct replica sends. Holds the label for the counter, and the text for the log.

@@ -1,11 +1,12 @@
-//! Frames of the private protocols.
-//! `ordering-mesh/2` and `ordering-frontend/1` share them.
+//! The frames of the protocols between nodes, and between frontends and nodes.
 //!
 //! A frame is its length in four bytes (big-endian, counting what follows), one byte that says its kind, and a payload.
 //! Reading is buffered, so that a burst of small frames costs one system call; writing coalesces, so that everything
 //! that waits leaves in one write. A length is checked before anything is allocated, and memory for a large frame grows
 //! with the bytes that really arrive, so a peer cannot make us reserve what it never sends.
 
+mod frame;
+mod packed_frames;
 pub mod packing;
 
 use std::io;
@@ -14,39 +15,9 @@ use bytes::{Buf as _, BufMut, Bytes, BytesMut};
 use mod_smart::codec::{CodecError, Reader};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-use self::packing::{Packing, Unpacking};
-use crate::dictionary::UnpackError;
-
-/// A frame as it was read.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Frame {
-    /// What the payload is; each protocol has its own list.
-    pub kind: u8,
-    /// Everything after the kind.
-    pub payload: Bytes,
-}
-
-/// Why no frame could be read.
-#[derive(Debug, thiserror::Error)]
-pub enum FrameError {
-    /// The connection failed or ended inside a frame.
-    #[error(transparent)]
-    Io(#[from] io::Error),
-    /// A frame without even a kind.
-    #[error("a frame of no bytes")]
-    Empty,
-    /// The announced length is above the bound.
-    #[error("a frame of {length} bytes, {bytes_max} are allowed")]
-    TooLong {
-        /// The length that the sender announced.
-        length: usize,
-        /// The most that this reader accepts.
-        bytes_max: usize,
-    },
-    /// A [packed](packing) frame cannot be unpacked.
-    #[error(transparent)]
-    Packed(#[from] UnpackError),
-}
+use self::frame::LENGTH_BYTES;
+pub use self::frame::{FRAME_BYTES_MAX, Frame, FrameError, encode_frame, frame_head};
+use self::packed_frames::{Packing, Unpacking};
 
 /// Reads frames from a connection.
 #[derive(Debug)]
@@ -115,8 +86,8 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             return Ok(Some(frame));
         }
         let whole = self.buffer.split_to(LENGTH_BYTES + length);
-        // A long-lived payload must not pin a larger buffer. A small payload is copied; after a large one, the start of
-        // the next frame is.
+        // A long-lived payload must not keep a larger read buffer alive. So a small payload is copied out. A large one
+        // keeps the buffer, and the bytes after it are copied into a new buffer.
         let payload = if length <= COPY_BYTES_MAX {
             Bytes::copy_from_slice(&whole[LENGTH_BYTES + 1..])
         } else {
@@ -131,8 +102,9 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         Some(u32::from_be_bytes(*length) as usize)
     }
 
-    /// Grows the buffer by doubling, up to the end of the frame, so that copying stays linear and a sender must send
-    /// the bytes that it makes us allocate. Returns the most to read, so that little of the next frame comes along.
+    /// Grows the read buffer by doubling, up to the end of the current frame, so that copying stays linear and a sender
+    /// must send the bytes that it makes us allocate. Returns how many bytes to read at most, so that little of the
+    /// next frame lands in the same buffer.
     fn make_space(&mut self) -> usize {
         let wanted = self.announced().map_or(0, |length| LENGTH_BYTES + length);
         let missing = wanted.saturating_sub(self.buffer.len());
@@ -192,42 +164,9 @@ impl<W: AsyncWrite + Unpin> FrameWriter<W> {
     }
 }
 
-/// The bytes of a frame whose payload is these parts, one after the other. They can go to any number of connections
-/// without a copy.
-///
-/// # Panics
-/// The payload is longer than [`FRAME_BYTES_MAX`], which the application's bounds must exclude.
-#[must_use]
-pub fn encode_frame(kind: u8, parts: &[&[u8]]) -> Bytes {
-    let payload_bytes = parts.iter().map(|part| part.len()).sum();
-    let head = frame_head(kind, payload_bytes);
-    let mut frame = BytesMut::with_capacity(head.len() + payload_bytes);
-    frame.put_slice(&head);
-    for part in parts {
-        frame.put_slice(part);
-    }
-    frame.freeze()
-}
-
-/// The length and kind that precede a payload of `payload_bytes` bytes.
-///
-/// # Panics
-/// The frame would be longer than [`FRAME_BYTES_MAX`].
-#[must_use]
-pub fn frame_head(kind: u8, payload_bytes: usize) -> [u8; LENGTH_BYTES + 1] {
-    let length = 1 + payload_bytes;
-    assert!(length <= FRAME_BYTES_MAX, "a frame of {length} bytes");
-    let mut head = [kind; LENGTH_BYTES + 1];
-    head[..LENGTH_BYTES].copy_from_slice(&(length as u32).to_be_bytes());
-    head
-}
-
 fn cut_off() -> io::Error {
     io::Error::new(io::ErrorKind::UnexpectedEof, "the connection ended inside a frame")
 }
-
-/// Most bytes of a frame after its length: a payload of 100 MiB and its overhead.
-pub const FRAME_BYTES_MAX: usize = 110 << 20;
 
 /// Most bytes of a frame before the sender has identified itself.
 pub const HELLO_FRAME_BYTES_MAX: usize = 64 << 10;
@@ -235,11 +174,11 @@ pub const HELLO_FRAME_BYTES_MAX: usize = 64 << 10;
 /// The most bytes of small frames that go into one write.
 pub const COALESCE_BYTES: usize = 128 << 10;
 
-const LENGTH_BYTES: usize = 4;
 const READ_BYTES: usize = 64 << 10;
 const COPY_BYTES_MAX: usize = 64 << 10;
 
-/// Frames of this kind and all above it are control messages, in either direction.
+/// The lowest frame kind of a control message, in either direction. A receiver ignores a control message whose kind it
+/// does not know.
 pub const FIRST_NOTICE: u8 = 128;
 
 /// Reads a small field as a copy, so that keeping it does not keep the large fields of its frame in memory.
@@ -254,7 +193,7 @@ pub fn small_bytes(reader: &mut Reader, bytes_max: usize) -> Result<Bytes, Codec
     Ok(Bytes::copy_from_slice(&bytes))
 }
 
-/// Longest reason that a refusal carries.
+/// The size limit of the text with which a node explains why it refuses a connection.
 pub const REASON_BYTES_MAX: usize = 1024;
 
 #[cfg(test)]

@@ -2,11 +2,12 @@
 
 use bytes::Bytes;
 use rustls::server::ParsedCertificate;
+use rustls::{CertificateError, CommonState};
 use rustls_pki_types::CertificateDer;
 use sha2::{Digest as _, Sha256};
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
-use super::{TlsError, delegation};
+use super::error::TlsError;
 
 /// A certificate's public key: its `SubjectPublicKeyInfo` in DER. What members of a group are pinned by.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -26,22 +27,13 @@ impl Spki {
     pub fn of_certificate(certificate: &CertificateDer<'_>) -> Result<Self, TlsError> {
         match ParsedCertificate::try_from(certificate) {
             Ok(parsed) => Ok(Self(Bytes::copy_from_slice(&parsed.subject_public_key_info()))),
-            // The parser of rustls also validates: it refuses version 1, for example, which OpenSSL makes by default.
-            // So try a lenient one.
+            // The parser of rustls also validates: it refuses X.509 version 1, for example, which OpenSSL makes by
+            // default. So try a lenient parser.
             Err(error) => match X509Certificate::from_der(certificate) {
                 Ok(([], parsed)) => Ok(Self(Bytes::copy_from_slice(parsed.public_key().raw))),
                 _ => Err(TlsError::Certificate(error)),
             },
         }
-    }
-
-    /// The key by which the holder of a certificate is known: the long-term key that has vouched for it, or else its
-    /// own.
-    ///
-    /// # Errors
-    /// The certificate does not parse.
-    pub fn of_owner(certificate: &CertificateDer<'_>) -> Result<Self, TlsError> {
-        delegation::owner_of(certificate).map_or_else(|| Self::of_certificate(certificate), Ok)
     }
 
     /// The DER bytes.
@@ -52,7 +44,7 @@ impl Spki {
 }
 
 impl std::fmt::Display for Spki {
-    /// The first eight hexadecimal digits of the key's SHA-256.
+    /// Writes the first eight hexadecimal digits of the key's SHA-256.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{}", hex::encode(&Sha256::digest(&self.0)[..4]))
     }
@@ -62,4 +54,17 @@ impl std::fmt::Debug for Spki {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "Spki({self})")
     }
+}
+
+/// The public key that the other side has proved to own; `None` if it presented no certificate. A private protocol
+/// refuses a peer without one.
+///
+/// # Errors
+/// The certificate does not parse.
+pub fn peer_spki(connection: &CommonState) -> Result<Option<Spki>, TlsError> {
+    connection.peer_certificates().and_then(<[_]>::first).map(Spki::of_certificate).transpose()
+}
+
+pub(super) fn presented(certificate: &CertificateDer<'_>) -> Result<Spki, rustls::Error> {
+    Spki::of_certificate(certificate).map_err(|_| CertificateError::BadEncoding.into())
 }

@@ -7,11 +7,12 @@
 //! The queue is as long as its users let it become: each of them counts jobs or bytes before it hands a job over.
 
 use std::collections::VecDeque;
-use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{io, thread};
+
+use crate::log::pace::paced;
 
 /// A fixed set of threads. They end once this is dropped and the queued jobs are done.
 #[derive(Debug)]
@@ -33,7 +34,7 @@ struct Shared {
 struct Queue {
     /// The queued jobs, each with the time at which it came.
     jobs: VecDeque<(Instant, Job)>,
-    /// When each job that is [`HeldBack`] came, the oldest first.
+    /// Since when each job that waits outside the queue ([`HeldBack`]) has waited, the oldest first.
     held_back: VecDeque<Instant>,
     overload: OverloadTime,
     sleeping: usize,
@@ -45,7 +46,8 @@ impl Queue {
         self.jobs.front().map(|(since, _)| *since).into_iter().chain(self.held_back.front().copied()).min()
     }
 
-    /// Adds the oldest waiting job's lateness to the total. Call it before a job stops waiting.
+    /// Adds the time for which the oldest waiting job has been overdue to the pool's total time of overload. Call it
+    /// before a job stops waiting.
     fn count_overload(&mut self) {
         if let Some(since) = self.waits_since() {
             self.overload.on_taken(since, Instant::now());
@@ -53,7 +55,8 @@ impl Queue {
     }
 }
 
-/// A job that waits outside the queue for a thread. Its wait counts as lateness like that of a queued job.
+/// A guard for a job that waits outside the queue, because its member already uses all the threads that it may. Its
+/// wait counts towards the pool's overload like that of a queued job.
 pub(super) struct HeldBack<'a>(&'a Shared, Instant);
 
 impl Drop for HeldBack<'_> {
@@ -124,7 +127,7 @@ impl Shared {
             // A panic affects only its job: the caller learns that no result comes.
             if catch_unwind(AssertUnwindSafe(job)).is_err() {
                 // Rate-limited, because whoever sent the input that caused the panic can send it again.
-                crate::paced!(error!(pool = self.name, "a job panicked"));
+                paced!(error!(pool = self.name, "a job panicked"));
             }
         }
     }
@@ -145,16 +148,16 @@ impl Shared {
         }
     }
 
-    /// No code panics while it holds the lock, so a poisoned queue is still whole.
+    /// Locks the queue, ignoring poison. No code panics while it holds the lock, so the queue is always consistent.
     fn lock(&self) -> MutexGuard<'_, Queue> {
         self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// The time for which work was late.
+/// Adds up the time during which some job had waited for a thread longer than `WAIT_USUAL`.
 #[derive(Debug, Default)]
 struct OverloadTime {
-    /// The time up to which lateness is included in `total`.
+    /// The moment up to which overload is included in `total`, so that no time counts twice.
     counted: Option<Instant>,
     total: Duration,
 }
@@ -165,7 +168,8 @@ impl OverloadTime {
         self.counted = Some(now);
     }
 
-    /// The total lateness as of `now`, including that of a job that has waited since `eldest`.
+    /// The total time of overload as of `now`, including that caused by the oldest waiting job, which has waited since
+    /// `eldest`.
     fn total(&self, eldest: Option<Instant>, now: Instant) -> Duration {
         let late =
             eldest.map(|since| self.counted.map_or(since + WAIT_USUAL, |counted| counted.max(since + WAIT_USUAL)));
@@ -173,7 +177,8 @@ impl OverloadTime {
     }
 }
 
-/// How long a job may wait for earlier ones without counting as late. Where processors keep up, few wait at all.
+/// How long a job may wait for a thread before the pool counts as overloaded. Where processors keep up, few jobs wait
+/// at all.
 const WAIT_USUAL: Duration = Duration::from_millis(2);
 
 impl std::fmt::Debug for Queue {
