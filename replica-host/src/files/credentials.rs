@@ -117,8 +117,10 @@ struct Wanted {
 fn find(bytes: &[u8], wanted: &Wanted) -> Result<Vec<Vec<u8>>, CredentialError> {
     let text = text_of(bytes);
     let found: Vec<Vec<u8>> = if text.contains(BEGIN) {
-        // Refuse a BEGIN marker in the middle of a line, because the PEM parser would silently skip that block.
-        if text.matches(BEGIN).count() != text.split(['\n', '\r']).filter(|line| line.starts_with(BEGIN)).count() {
+        // The parser would silently pass over a block whose first and last line do not stand alone.
+        let lines_with = |mark| text.split(['\n', '\r']).filter(|line| line.starts_with(mark)).count();
+        let blocks = text.matches(BEGIN).count();
+        if lines_with(BEGIN) != blocks || lines_with(END) < blocks {
             return Err(CredentialError::Damaged);
         }
         let sections: Result<Vec<_>, _> = <(SectionKind, Vec<u8>)>::pem_slice_iter(text.as_bytes()).collect();
@@ -164,6 +166,7 @@ fn describe(bytes: &[u8], text: &str) -> Option<String> {
 }
 
 const BEGIN: &str = "-----BEGIN ";
+const END: &str = "-----END ";
 /// The start of a PEM file that is encoded in Base64 once more, as in a Kubernetes secret.
 pub(super) const BEGIN_IN_BASE64: &str = "LS0tLS1CRUdJT";
 

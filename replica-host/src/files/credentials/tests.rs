@@ -106,6 +106,7 @@ fn no_block_is_passed_over_in_silence() {
     let text = block("CERTIFICATE", &pair().0);
     for other in [
         text[..100].to_owned(),
+        text.lines().take(3).map(|line| format!("{line}\n")).collect(),
         text.replacen("\nM", "\n*", 1),
         text.lines().map(|line| format!("    {line}\n")).collect(),
         text.replace('\n', " "),
