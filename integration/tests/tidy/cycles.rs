@@ -9,27 +9,6 @@ use std::fs;
 
 use crate::{complain, files, module_of};
 
-/// The crates that do not meet the rule. They meet a weaker one: their files form no cycle, if imports between a module
-/// and its own submodules are left out. Do not add to this list.
-const CRATES_WITH_TANGLED_MODULES: &[&str] = &[
-    "block-store",
-    "blockcutter",
-    "channel-life",
-    "channel-tool",
-    "fabric-channel",
-    "fabric-proto",
-    "frontend-shim",
-    "frontend-shim/client",
-    "integration",
-    "integration/fuzz",
-    "integration/simulator",
-    "library/replicated-service",
-    "library/service-protocol",
-    "library/steeldb",
-    "mod-smart",
-    "replica-host",
-];
-
 /// A crate's folder, followed by the segments of a module path.
 type Module = Vec<String>;
 
@@ -41,20 +20,7 @@ fn imports_form_no_cycle() {
     let sources = files(".rs").into_iter().filter_map(|it| Some((module_of(&it)?, fs::read_to_string(&it).unwrap())));
     let imports = imports_in(&sources.collect());
     assert!(imports.len() > 500, "only {} imports were understood", imports.len());
-    let crates: BTreeSet<&str> = imports.iter().map(|(importer, _)| importer[0].as_str()).collect();
-    let mut complaints = Vec::new();
-    for name in crates {
-        let of_crate = imports.iter().filter(|(importer, _)| importer[0] == name).cloned().collect();
-        let found = cycles(&between_parts(&of_crate));
-        if !CRATES_WITH_TANGLED_MODULES.contains(&name) {
-            complaints.extend(found);
-        } else if found.is_empty() {
-            complaints.push(format!("{name} has no cycle: take it out of CRATES_WITH_TANGLED_MODULES"));
-        } else {
-            complaints.extend(cycles(&between_unrelated_files(&of_crate)));
-        }
-    }
-    complain("import cycles", &complaints);
+    complain("import cycles", &cycles(&between_parts(&imports)));
 }
 
 #[test]
@@ -122,7 +88,7 @@ fn imports_in(sources: &BTreeMap<Module, String>) -> Imports<Module> {
 
 /// The paths of several segments in a file's code. Lists such as `a::{b, c::{d, e}}` are expanded.
 fn paths_in(text: &str) -> Vec<String> {
-    let lines = text.split("\nmod tests {").next().unwrap().lines().filter(|line| !line.trim_start().starts_with("//"));
+    let lines = text.split("mod tests {").next().unwrap().lines().filter(|line| !line.trim_start().starts_with("//"));
     let code = lines.collect::<Vec<_>>().join("\n").replace("pub(in ", "pub(in_");
     let is_in_path = |it: char| it.is_alphanumeric() || "_:*".contains(it);
     let (mut paths, mut prefixes) = (Vec::new(), Vec::<String>::new());
@@ -155,12 +121,6 @@ fn between_parts(imports: &Imports<Module>) -> Imports<String> {
         between.insert((part(importer), part(imported)));
     }
     between
-}
-
-/// Leaves out the imports between a module and its own submodules.
-fn between_unrelated_files(imports: &Imports<Module>) -> Imports<String> {
-    let unrelated = imports.iter().filter(|(one, other)| !one.starts_with(other) && !other.starts_with(one));
-    unrelated.map(|(importer, imported)| (importer.join("::"), imported.join("::"))).collect()
 }
 
 /// The shortest cycle from each module that is on one, if that module is the cycle's first by name.
