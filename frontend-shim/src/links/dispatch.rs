@@ -134,17 +134,6 @@ impl Dispatch {
         });
     }
 
-    /// Tells the dispatcher of a consensus decision that the node in this process has executed. See
-    /// [`Dispatcher::on_decision`] for the arguments.
-    pub fn on_decision(
-        &self,
-        requests: impl IntoIterator<Item = Digest>,
-        ordered: &[EnvelopeDigest],
-        changed: impl IntoIterator<Item = (ChannelId, Option<OpenBlock>)>,
-    ) {
-        self.with(|dispatcher, now, outlet| dispatcher.on_decision((requests, ordered), changed, now, outlet));
-    }
-
     /// Reports a consensus decision that the node has executed, so that the clients of the ordered envelopes are
     /// answered. See [`Executed::tell`].
     pub fn on_executed(&self, executed: Executed<'_>) {

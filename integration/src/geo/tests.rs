@@ -104,7 +104,7 @@ fn the_plan_for_table_5_7_is_confirmed_by_simulation() {
     let GeoCommand::Plan(args) = args.command else { panic!("a plan was asked for") };
     let finding = plan(&conditions(), &args).expect("a plan");
     assert!(finding.targets.len() == 2 && finding.targets.iter().all(|target| target.is_met), "{:?}", finding.targets);
-    assert!(finding.console().contains("leaders = [5, "), "{}", finding.console());
+    assert!(finding.console().contains("Leaders: [5, "), "{}", finding.console());
 }
 
 #[test]

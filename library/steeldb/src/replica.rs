@@ -112,11 +112,6 @@ impl Replica {
     }
 }
 
-/// Empty, and kept only because a released version implements `Drop`. The fields clean up after themselves.
-impl Drop for Replica {
-    fn drop(&mut self) {}
-}
-
 /// Unwraps the result, or stops the node by unwinding. A real panic would print a backtrace, as if the program were at
 /// fault.
 fn or_stop<T>(result: Result<T>) -> T {

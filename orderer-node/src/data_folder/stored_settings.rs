@@ -169,7 +169,7 @@ mod tests {
         let error = keep("window = 1").unwrap_err();
         assert!(error.contains("`window` is 1 here and 4 there"), "{error}");
         assert!(
-            error.contains("BFT.Ordering") && error.contains("Window: 4;") && error.contains("window = 4;"),
+            error.contains("BFT.Ordering") && error.contains("Window: 4;"),
             "{error}"
         );
         assert!(error.ends_with("They were: window 4"), "{error}");

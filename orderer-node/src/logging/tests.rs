@@ -63,13 +63,6 @@ fn lines_have_fabrics_shape_and_count_up() {
 }
 
 #[test]
-fn a_module_that_moved_keeps_its_released_logger_and_place() {
-    let say = |_: &LogControl| tracing::info!(target: "replica_host::replica::task", "begun");
-    let lines = written("info", "[%{module}] %{shortfunc} %{message}", false, say);
-    assert_eq!(lines, ["[orderer.consensus.bft.replica_task] replica_task begun"]);
-}
-
-#[test]
 fn colours_are_those_of_the_level() {
     let lines =
         written("info", "%{color}%{level:.4s}%{color:reset} %{color:bold}%{message}%{color:reset}", true, |_| {

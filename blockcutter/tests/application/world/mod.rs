@@ -41,8 +41,9 @@ pub fn view(n: usize) -> View {
     View::flat(GroupId([1; 32]), n).unwrap()
 }
 
+/// A file of `blockcutter`'s test data. The tests of `frontend-shim` include this module too.
 pub fn data(name: &str) -> Bytes {
-    let path = format!("{}/tests/data/{name}", env!("CARGO_MANIFEST_DIR"));
+    let path = format!("{}/../blockcutter/tests/data/{name}", env!("CARGO_MANIFEST_DIR"));
     std::fs::read(&path).unwrap_or_else(|error| panic!("{path}: {error}")).into()
 }
 

@@ -146,7 +146,8 @@ async fn a_node_at_a_consenters_address_with_another_key_is_not_ready_and_a_plai
     orderers.set(1..=1, "ORDERER_BFT_ORDERING_SERVEFOLLOWED", "true");
     orderers.crash(1).await;
     is_named(&orderers, 1, "answers for consenter 1").await;
-    orderers.wait_for_reason(2, "the TLS server key of this node is not the one that the channel names").await;
+    // The signing key of node 2 vouches for its other TLS key, so it links with node 3.
+    orderers.wait_for_reason(2, "linked with 1 of 3 other nodes").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -60,7 +60,7 @@ const LEVEL_5: Archive = Archive {
     port: 25_200,
     channels: &[("devchannel", 335), ("devchannel2", 336)],
     checkpoint: 0,
-    recovered: &[],
+    recovered: &["checkpoint=0 delivered=36 ", "checkpoint=50 delivered=51 "],
 };
 
 /// Three nodes had risen from level 4 to 5, and the fourth had not.
@@ -150,6 +150,8 @@ async fn finish_on_level_5(archive: &'static Archive) {
 /// The keys and types that `status --json` printed for node 2.
 async fn assert_status_stands(network: &Network, recording: &str) {
     let (released, mut gone) = (text(recording), Vec::new());
+    // These keys are null until the leader changes. The tests of the operations endpoint cover them.
+    let is_due = |line: &&str| !line.contains(".regency_change.");
     let is_complete = async || {
         let mut command = Command::new(binary::orderer()?);
         command.args(["status", "--json", "--socket"]).arg(network.file("nodes/o2/status.sock"));
@@ -163,7 +165,7 @@ async fn assert_status_stands(network: &Network, recording: &str) {
             };
             kinds.iter().any(|kind| today.contains(&format!(".{}: {kind}", path.replace(".[]", "[]"))))
         };
-        gone = released.lines().filter(|line| !stands(line)).map(str::to_owned).collect();
+        gone = released.lines().filter(is_due).filter(|line| !stands(line)).map(str::to_owned).collect();
         Ok(gone.is_empty())
     };
     let waited = wait_until("all is shown", is_complete).await;
@@ -284,11 +286,15 @@ async fn wait_for(network: &Network, what: &str, is_so: impl Fn(&Value) -> bool)
 
 fn assert_no_complaint(network: &Network) {
     for process in &network.processes {
-        for line in process.log().lines() {
+        let is_expected = |line: &&str| process.name().ends_with("node 4") && line.ends_with(JOINS_THE_NEW_GROUP);
+        for line in process.log().lines().filter(|line| !is_expected(line)) {
             assert!(!NEVER_SAID.iter().any(|words| line.contains(words)), "{}: {line}", process.name());
         }
     }
 }
+
+/// Node 4 of [`MOVING`] was killed before it had stored anything of the group to which the channel moves.
+const JOINS_THE_NEW_GROUP: &str = "it asks the others group=0527b5b1";
 
 /// How nodes speak of damage, of lost votes and of each other's misbehaviour.
 const NEVER_SAID: [&str; 6] = [" ERRO ", "damage", " torn ", "stays silent", "nothing is stored", "no correct"];

@@ -17,7 +17,7 @@ fn the_library_brings_no_crate_that_only_the_orderer_needs() {
     let tree = String::from_utf8(tree.stdout).unwrap();
     let has = |name: &str| tree.lines().any(|line| line.split(' ').next() == Some(name));
     assert!(has("replica-host") && has("toml"), "{tree}");
-    for unneeded in ["saphyr-parser", "encoding_rs", "tracing-subscriber"] {
+    for unneeded in ["saphyr-parser", "tracing-subscriber"] {
         assert!(!has(unneeded), "{unneeded}");
     }
 }

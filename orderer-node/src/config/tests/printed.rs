@@ -27,7 +27,7 @@ General:
   Cluster:
     {ListenAddress: 0.0.0.0, ListenPort: 7060, ServerCertificate: c.crt, ServerPrivateKey: c.key, ClientCertificate: d.crt,
      ClientPrivateKey: d.key, CertExpirationWarningThreshold: 1h}
-FileLedger: {Location: "/data/ü\n"}
+FileLedger: {Location: "/data/\nü"}
 Admin: {ListenAddress: '[::]:9443', TLS: {Enabled: true, Certificate: e.crt, PrivateKey: e.key, ClientAuthRequired: true}}
 Operations: {ListenAddress: 'example.com:8443', TLS: {Enabled: true, Certificate: f.crt, PrivateKey: f.key}}
 Metrics: {Provider: statsd, Statsd: {Network: tcp, Address: 'a:1', WriteInterval: 3s, Prefix: p}}
