@@ -256,7 +256,7 @@ fn leftovers(description_file: &Path) -> String {
     }
 }
 
-/// The limit of `--frontends`. More would only compete for the processors.
+/// The highest value of `--frontends`. More processes would only compete for the processors.
 const FRONTENDS_MAX: i64 = 64;
 /// The limit of `--load`, in envelopes per second. One machine cannot sign this many.
 const RATE_MAX: i64 = 1_000_000;

@@ -1,6 +1,6 @@
 //! An error as one readable line.
 
-/// The error and its causes, separated by colons. A cause that the text before it ends with already is not said twice.
+/// The error and its causes, separated by colons. A cause is left out if the text so far already ends with it.
 #[must_use]
 pub fn describe(error: &anyhow::Error) -> String {
     let mut text = String::new();

@@ -5,8 +5,9 @@ use std::process::ExitCode;
 use frontend_shim::identity::local_msp::KeyError;
 use frontend_shim::identity::token::{Cause, TokenError};
 
-/// A supervisor must not try a refused PIN again, or the token locks. So it can ask for the status of wrong arguments
-/// then. Other scripts expect 1.
+/// The exit code after `error`: 1, which scripts expect. If an HSM has refused the PIN and `BFT_ORDERER_PIN_STATUS` is
+/// 2, the code is 2, as for wrong arguments. That lets a supervisor avoid a restart, which would try the PIN again and
+/// lock the token.
 pub fn after(error: &anyhow::Error) -> ExitCode {
     let is_asked_for = std::env::var_os("BFT_ORDERER_PIN_STATUS").is_some_and(|status| status == "2");
     match error.downcast_ref() {

@@ -1,4 +1,4 @@
-//! Faults: failures of this node's environment that stop it with one clear line.
+//! The failures that stop a node, such as a broken disk or a diverged ledger. Each is reported in one clear log line.
 
 use std::error::Error;
 use std::io;
@@ -28,13 +28,13 @@ pub enum Fault {
         #[source]
         error: Arc<LedgerError>,
     },
-    /// A state that a quorum has signed cannot be read, because a different program wrote it.
+    /// A checkpoint that a quorum has signed cannot be decoded, because a different program or release wrote it.
     #[error("the state of the others cannot be restored: {0}")]
     State(#[from] blockcutter::RestoreError),
     /// A block could not be signed.
     #[error("cannot sign blocks: {0}")]
     Signing(String),
-    /// The token with the signing key has failed. Callers retry the signature, so this fault does not stop a node.
+    /// The HSM token with the signing key has failed. Callers retry the signature, so this fault does not stop a node.
     #[error(transparent)]
     Token(#[from] frontend_shim::identity::token::TokenError),
     /// A decided block differs from the one stored under its number: a fork inside this node.
@@ -53,7 +53,7 @@ pub enum Fault {
         /// The channel's name.
         channel: String,
     },
-    /// The group has risen to a level that this release does not have.
+    /// The group has risen to a level (version of the replicated rules) that this release does not have.
     #[error(
         "its ordering group goes on at level {0}, and this release executes levels up to {highest}: start a release with level {0}, which goes on from here",
         highest = blockcutter::Level::HIGHEST
@@ -65,7 +65,7 @@ pub enum Fault {
         "instance {0} holds a command that this release does not know ({1}): start the release of the other members, which goes on from here"
     )]
     Command(InstanceId, blockcutter::command::CommandError),
-    /// A task that must run for ever ended.
+    /// A task that must run for ever has ended. Holds the task's name.
     #[error("the {0} task ended")]
     Ended(&'static str),
 }
@@ -123,12 +123,12 @@ pub(crate) fn is_of_later_release(error: &anyhow::Error) -> bool {
     })
 }
 
-/// A full disk, a quota, or a limit on the size of files.
+/// Whether a write failed because of a full disk, a disk quota, or a limit on the size of files.
 fn is_out_of_space(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded | io::ErrorKind::FileTooLarge)
 }
 
-/// Where the faults of this node are reported.
+/// The handle through which tasks report a [`Fault`] that must stop this node.
 pub type Faults = replica_host::Faults<Fault>;
 
 #[cfg(test)]

@@ -53,12 +53,12 @@ use crate::runtime::begin_start_step;
 use crate::status::NodeStatus;
 use crate::tasks::{spawn, spawn_blocking};
 
-/// What is read before the first socket opens.
+/// A node that has loaded its keys and checked its folders, but has not opened a socket yet.
 struct Node {
     msp: LocalMsp,
     tls: Option<TlsIdentity>,
     mesh_identity: TlsIdentity,
-    /// Shown to nodes that this one connects to.
+    /// The TLS certificate and key that this node presents when it dials other nodes.
     mesh_client_identity: TlsIdentity,
     /// The key of `mesh_identity`, by which a channel of type etcdraft knows this node.
     tls_key: Arc<SigningKey>,
@@ -66,11 +66,11 @@ struct Node {
     audit: Option<AuditLog>,
     room: AdmissionSwitch,
     recorders_guard: RecordersGuard,
-    /// Join blocks that the configuration names.
+    /// The config blocks of the channels to join, from the files in `BFT.Channels`.
     join_blocks: Vec<(PathBuf, Bytes)>,
     /// Where Fabric's orderer kept its write-ahead logs.
     fabrics_wal: Option<PathBuf>,
-    /// The lock of the data folder, until the registrar takes it.
+    /// The lock on the data folder. It is held until just before the registrar, which manages the channels, takes it.
     alone: Option<DirDisk>,
 }
 
@@ -88,13 +88,14 @@ impl Node {
             .map(Arc::new)
             .with_context(|| files.key.display().to_string())?;
         export_mark::check_not_left_to_fabric(&config.data_dir)?;
-        // That makes the name of a new folder durable.
+        // Create the data folder through `DirDisk`, which also syncs a new folder's name to the disk.
         DirDisk::open_shared(&config.data_dir)
             .map_err(|error| error.source)
             .with_context(|| format!("cannot create data folder {}", config.data_dir.display()))?;
         permissions::tighten_data(&config.data_dir);
         permissions::tighten_consensus(config.journal_dir.as_deref(), &config.fabric_folders);
-        // A second process with other settings must not change what the running node has recorded.
+        // Lock the data folder first, so that a second process with other settings cannot change what a running node
+        // has recorded.
         let alone = JoinStore::lock_if_used(&config.data_dir)?;
         let FabricFolders { wal: fabrics_wal, journal_move, .. } = config.fabric_folders.clone();
         let journals_now = journal_move.as_ref().map(|plan| &plan.from).or(config.journal_dir.as_ref());
@@ -159,7 +160,8 @@ impl Node {
         let limits = ServiceLimits::for_connections(config.connections_max);
         let service = Service::with_limits(self.channels.clone(), router, Arc::clone(&counters), limits);
         let service = services::configured(service, config, &self.msp);
-        // With a place to spare, it is the service that refuses a client, and that says why.
+        // Let the listener accept more connections than the gRPC service does. An excess client is then refused by the
+        // service, which tells it why.
         let places = descriptors::connections(config.connections_max).max(limits.connections_max + 1);
         let (grpc, accepted_grpc) = acceptor(places);
         let (mesh, accepted_mesh) = acceptor(MESH_CONNECTIONS_MAX);
@@ -213,7 +215,7 @@ impl Node {
         spawn(report_unsynced(self.channels.clone(), faults));
         let (disks, room, stopped) = (Disks::of(config), self.room.clone(), shutdown.clone());
         spawn(async move { stopped.run_until_cancelled(disks.watch(room)).await });
-        // The listeners, the channels and the recorders live as long as the node.
+        // A task owns the listeners, the channels, the audit log and the traces, to keep them alive until shutdown.
         let (recorders, kept_registrar) = (self.recorders_guard, Arc::clone(&registrar));
         spawn(async move {
             shutdown.cancelled().await;
@@ -223,7 +225,8 @@ impl Node {
         Ok(registrar)
     }
 
-    /// Takes up what was joined before, and joins what the configuration names besides.
+    /// Starts the registrar, which manages the node's channels. It resumes the channels that were joined before, and
+    /// then joins those in `BFT.Channels`.
     async fn registrar(
         &mut self,
         config: &Config,
@@ -243,9 +246,10 @@ impl Node {
             authentication: config.authentication,
             limits: config.limits.clone(),
             settings: config.group_settings.clone(),
-            // One thread is always free of large jobs.
+            // At least two threads, so that one is always free of large jobs.
             verify: WorkPool::start("verify", threads().max(2), VERIFY_JOBS_MAX)?,
-            // One member may take every processor, and a thread is still free for the others.
+            // This pool verifies the messages of other members. One member may occupy as many threads as there are
+            // processors, and one more is still free for the others.
             hear: WorkPool::start("hear", threads() + 1, VERIFY_JOBS_MAX)?,
             sign: BlockSigner::new(identity).start_pool(threads())?,
             mesh_door: mesh_acceptor.clone(),
@@ -260,7 +264,8 @@ impl Node {
             hosting,
         };
         begin_start_step("checking the journal folder");
-        // Only now, because an empty folder outdates the journals of the last start, even if no group gets to run.
+        // Record the journals' folder as late as possible. If it is a new, empty folder, recording it makes the
+        // journals of the last start outdated, even if this start fails before any group runs.
         let (data_dir, journal_dir) = (config.data_dir.clone(), config.journal_dir.clone());
         spawn_blocking(move || journal_folder::pair(&data_dir, journal_dir.as_deref())).await??;
         drop(self.alone.take());
@@ -276,7 +281,8 @@ impl Node {
             match registrar.join(block.clone()).await {
                 Ok(joined) => tracing::info!(channel = %joined.id, relation = ?joined.relation, "joined the channel"),
                 Err(JoinError::AlreadyExists) => {}
-                // A chain that was not taken over must not stop the others.
+                // The channel is already reported in the status, for example because its takeover from Fabric's orderer
+                // has failed. That must not keep the node from serving its other channels.
                 Err(error) if registrar.reports_channel_of(block.clone()) => {
                     tracing::warn!(file = %path.display(), %error, "the configured block is not joined");
                 }
@@ -286,7 +292,7 @@ impl Node {
         Ok(registrar)
     }
 
-    /// What is renewed from its files.
+    /// The certificates that the node reloads from their files when they are renewed.
     fn credentials(&self, config: &Config) -> Vec<Credential> {
         let audience = if config.cluster.is_some() { Audience::Clients } else { Audience::Everybody };
         let mut all = vec![
@@ -310,8 +316,9 @@ impl Node {
         Ok(watched)
     }
 
-    /// Who may connect, if certificates are required: the clients of every organisation of every channel, those of the
-    /// operator's authorities, and the consenters. A removed consenter may still be needed in its former group.
+    /// The client certificates that the main listener accepts, if it requires any: those of every organisation of every
+    /// channel, those from `General.TLS.ClientRootCAs`, and those of the groups' members. Members count because a
+    /// removed consenter may still be needed in its former group.
     fn trusted_clients(&self, config: &Config, groups: &MeshAcceptor) -> anyhow::Result<Option<Arc<TrustedClients>>> {
         let Some(files) = config.tls.as_ref().filter(|tls| tls.client_auth_required) else { return Ok(None) };
         let authorities = services::authorities(&files.client_root_cas)?;
@@ -327,7 +334,8 @@ impl Node {
     }
 }
 
-/// Has the enrolment key vouch for this process, so that channels of type BFT need not name its TLS keys.
+/// Has the enrolment key sign a delegation for this TLS identity. Other nodes then accept the identity on channels of
+/// type BFT, even if the configuration names other TLS keys.
 fn with_delegate(identity: TlsIdentity, enrolment: &SigningKey) -> TlsIdentity {
     let owner = Spki::from_der(enrolment.spki_der().to_vec().into());
     identity.acting_for(owner, |statement| enrolment.try_sign(statement)).unwrap_or_else(|error| {
@@ -337,7 +345,7 @@ fn with_delegate(identity: TlsIdentity, enrolment: &SigningKey) -> TlsIdentity {
     })
 }
 
-/// Ends the calls to a token when the node stops, before the process exits.
+/// Closes the HSM token when it is dropped, so that calls to the token end before the process exits.
 struct ClosesToken(Arc<SigningKey>);
 
 impl Drop for ClosesToken {
@@ -348,7 +356,8 @@ impl Drop for ClosesToken {
     }
 }
 
-/// A node whose blocks do not become durable must not go on as if they did.
+/// Waits until syncing any ledger fails, and reports that as a fault. A node whose blocks do not become durable must
+/// stop.
 pub(crate) async fn report_unsynced(channels: Channels, faults: Faults) {
     let UnsyncedLedger { channel, error } = channels.unsynced().await;
     faults.report(Fault::Unsynced { channel, error });
@@ -369,6 +378,6 @@ fn threads() -> usize {
     std::thread::available_parallelism().map_or(2, std::num::NonZero::get)
 }
 
-/// Fetched blocks that may be in the verify pool or on their way out of it. The jobs of clients and members have their
-/// own bounds: [`replica_host::work_pool::ClientWork`].
+/// How many fetched blocks may be in the verify pool, including those whose results are not collected yet. The jobs of
+/// clients and members have their own bounds: [`replica_host::work_pool::ClientWork`].
 const VERIFY_JOBS_MAX: usize = 1024;

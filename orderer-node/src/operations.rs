@@ -2,8 +2,8 @@
 //! It has health, readiness, log levels, version, metrics and a status page.
 //!
 //! Every answer comes from one [`Snapshot`], taken on request, so an unused endpoint costs nothing. `/healthz`,
-//! `/readyz`, `/ok-to-stop` and `/version` need no client certificate, because probes have none; with TLS all other paths
-//! do. See fabric-channel/CONTRACT.md#operations-endpoint.
+//! `/readyz`, `/ok-to-stop` and `/version` need no client certificate, because probes have none; with TLS all other
+//! paths do. See fabric-channel/CONTRACT.md#operations-endpoint.
 
 pub(crate) mod certificate_expiry;
 mod endpoint;
@@ -34,7 +34,7 @@ use crate::http_server::{HttpHandle, HttpLimits, HttpServer, HttpServerError, Ht
 /// Serves the endpoint on `Operations.ListenAddress` until `stop` is cancelled.
 ///
 /// # Errors
-/// The socket, or its certificates.
+/// The address cannot be bound, or the TLS settings cannot be used.
 pub async fn serve(
     address: &str,
     tls: Option<&HttpTls>,

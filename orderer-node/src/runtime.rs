@@ -21,8 +21,8 @@ use tracing::instrument::{Instrument as _, WithSubscriber as _};
 
 use crate::tasks::{aside, spawn};
 
-/// Runs `program` to its end on a new runtime. Blocking work then gets only a limited time, because no supervisor
-/// restarts a process that has stopped serving but still waits for a hung mount.
+/// Runs `program` to its end on a new tokio runtime. Unfinished blocking work then gets only a limited time. Otherwise
+/// a hung mount would keep a process alive that has stopped serving, and no supervisor would restart it.
 ///
 /// # Errors
 /// `program` fails, or the runtime's threads cannot be started.
@@ -30,7 +30,8 @@ pub fn block_on(program: impl Future<Output = anyhow::Result<()>>) -> anyhow::Re
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     let outcome = runtime.block_on(program);
     let ended = Instant::now();
-    // Wait for cancelled starts. Each runs until its next await, and would report the loss of the runtime as a fault.
+    // Wait for any node start that was cancelled. It runs on until its next await, and would report the shutdown of the
+    // runtime as a fault.
     runtime.block_on(async { drop(timeout(BLOCKING_WORK_MAX, STARTS.write()).await) });
     hush_late_timers();
     runtime.shutdown_timeout(BLOCKING_WORK_MAX.saturating_sub(ended.elapsed()));
@@ -65,7 +66,8 @@ fn hush_late_timers() {
 /// Runs `start` in its own task, and logs its current step periodically if it takes long. Dropping the future cancels
 /// the start.
 pub(crate) async fn watch_start<T: Send + 'static>(start: impl Future<Output = T> + Send + 'static) -> T {
-    // Needed here too, because a program that embeds a node does not use `block_on` and ends the runtime itself.
+    // `block_on` installs this panic hook too, but a program that embeds a node does not use `block_on` and ends the
+    // runtime itself.
     hush_late_timers();
     let began = Instant::now();
     let (sender, step) = watch::channel(("looking at the data folder".to_owned(), began));
@@ -80,7 +82,7 @@ pub(crate) async fn watch_start<T: Send + 'static>(start: impl Future<Output = T
         match timeout(START_LOG_INTERVAL, &mut task).await {
             Ok(Ok(started)) => return started,
             Ok(Err(error)) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
-            // The runtime is ending.
+            // The task was cancelled, because the runtime is shutting down.
             Ok(Err(_)) => return std::future::pending().await,
             Err(_) => {
                 let (what, since) = step.borrow().clone();
@@ -95,7 +97,8 @@ pub(crate) async fn watch_start<T: Send + 'static>(start: impl Future<Output = T
     }
 }
 
-/// Names the step that the start begins, such as `loading the keys`. Does nothing outside the task of [`watch_start`].
+/// Names the step that the node's start is beginning, such as `loading the keys`, for the warning about a slow start.
+/// Does nothing outside the task of [`watch_start`].
 pub(crate) fn begin_start_step(what: impl Display) {
     _ = STEP.try_with(|step| drop(step.send_replace((what.to_string(), Instant::now()))));
 }
@@ -106,7 +109,8 @@ pub(crate) fn disk_wait(at_least: Duration) -> Option<String> {
     Some(format!("the disk has taken {} s so far to {operation} {}: check it", lasted.as_secs(), path.display()))
 }
 
-/// Until the result is dropped, warns on stderr when a command hangs on a file. A command has no log to write to.
+/// Starts a thread that warns on stderr when an operator's command hangs on a file, since a command has no log. The
+/// thread ends when the result is dropped.
 #[must_use]
 pub(crate) fn watch_command() -> mpsc::Sender<()> {
     let (watching, ended) = mpsc::channel::<()>();
@@ -127,7 +131,8 @@ tokio::task_local! {
     static STEP: watch::Sender<(String, Instant)>;
 }
 
-/// Each running start holds a read lock, so that the shutdown can wait for all starts by taking the write lock.
+/// Each node start in progress holds a read lock, so that the shutdown can wait for all starts by taking the write
+/// lock.
 static STARTS: RwLock<()> = RwLock::const_new(());
 
 const BLOCKING_WORK_MAX: Duration = Duration::from_secs(10);

@@ -50,8 +50,8 @@ use self::outbound::{refuse, write_all};
 use self::table::SessionGuard;
 pub use crate::execution::joined::NewestConfig;
 
-/// Serves one session, with the host of the group that its hello names, until either side ends it. The stream has no
-/// TLS, so the caller can prove no enrolment identity.
+/// Serves one frontend's session until either side ends it. The frontend's first message selects the group among
+/// `hosts`. The stream has no TLS, so the caller can prove no enrolment identity.
 pub async fn serve<IO>(hosts: &[Arc<SessionHost>], io: IO, caller: Caller) -> Result<(), SessionEnd>
 where
     IO: AsyncRead + AsyncWrite + Unpin + Send + 'static,
@@ -75,9 +75,9 @@ impl<IO: AsyncRead + AsyncWrite> Greeting<IO> {
     }
 }
 
-/// Like [`serve`], for a node whose groups start and end. `hosts` receives the id of the requested group and returns
-/// the running groups. A session keeps no other group than its own from ending. `connection` is what the caller must
-/// sign to prove an enrolment identity.
+/// Like [`serve`], for a node whose groups start and stop. `hosts` receives the id of the requested group and returns
+/// the running groups. The session holds on only to its own group, so the others can stop. `connection` identifies the
+/// TLS connection, and the caller must sign it to prove an enrolment identity.
 pub(crate) async fn serve_among<IO>(
     hosts: impl Fn(GroupId) -> Vec<Arc<SessionHost>>,
     Greeting { first, mut reader, mut writer }: Greeting<IO>,
@@ -95,8 +95,8 @@ where
         }
         _ => return Err(SessionEnd::NoHello),
     };
-    // A frontend with different shared settings computes a different group id. Look the group up by its members then,
-    // so that the refusal can name the settings that differ.
+    // The group id depends on the shared ordering settings, so a frontend with different settings computes a different
+    // id. Look the group up by its members then, so that the refusal can name the settings that differ.
     let is_running = hosts(hello.group).iter().any(|host| host.view.group() == hello.group);
     let hosts = hosts(if is_running { hello.group } else { hello.terms.members });
     let of_members = || hosts.iter().find(|host| host.parameters.members == hello.terms.members);
@@ -113,7 +113,8 @@ where
     let (pushes, push_queue) = mpsc::channel(PUSHES_MAX);
     let work = host.verify.client(owner.clone());
     let work = if caller.is_member() { work.of_member() } else { work };
-    // The session is registered before the welcome, so that no answer is lost between the two.
+    // Register the session before sending the welcome, so that no answer to the frontend's requests is lost between the
+    // two.
     let seat = host.table.insert_with((frontend, owner), answers.clone(), || work.sit(host.view.group(), frontend));
     let _leaving = SessionGuard { table: &host.table, frontend, answers: &answers };
     let welcome = Welcome { version: VERSION, replica: host.me, channels: host.opened(&caller) };
@@ -142,18 +143,18 @@ where
         () = seat.taken() => Ok(()),
         () = host.inbox.closed() => Ok(()),
     };
-    // A refused frontend may close the connection before we do.
+    // If the frontend was refused, return that as the reason, even if it has closed the connection before we did.
     let refused = refusal.borrow().clone();
     refused.map_or(ended, |reason| Err(SessionEnd::Refused(reason)))
 }
 
 impl SessionHost {
-    /// Waits until a configuration change takes the caller's right away, and then a moment for the refusal to be sent.
-    /// Returns the reason.
+    /// Waits until a configuration change takes away the caller's right to a subscribed channel or to the session. Then
+    /// waits a moment for the refusal to be sent, and returns the reason.
     async fn refuses(&self, caller: &Reader, refusal: &watch::Sender<Option<String>>) -> String {
         let mut refused = refusal.subscribe();
         let of_a_channel = async {
-            // `refusal` is borrowed and stays alive, so the wait cannot fail.
+            // The wait cannot fail, because the sender `refusal` is borrowed and stays alive.
             refused.wait_for(Option::is_some).await.ok().and_then(|reason| reason.clone()).unwrap_or_default()
         };
         let reason = tokio::select! {
@@ -166,7 +167,7 @@ impl SessionHost {
         reason
     }
 
-    /// Whether the group has joined channels and all of them have moved to other consenters.
+    /// Whether this node has joined channels in the group, and all of them have since moved to other consenters.
     fn have_all_channels_moved(&self) -> bool {
         let channels = self.channels.list();
         !channels.is_empty() && channels.values().all(|channel| channel.moved.borrow().is_some())
@@ -178,8 +179,8 @@ const HELLO_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long sending the reason for a refusal may take.
 const REFUSAL_TIME_MAX: Duration = Duration::from_secs(2);
 
-/// How many blocks requested by number may be pending in one session.
+/// How many requests for single blocks may be pending in one session.
 const FETCHES_MAX: usize = 16;
 
-/// Pushed blocks that may wait for a slow frontend, in frames.
+/// How many blocks may be queued for a frontend that reads slowly.
 const PUSHES_MAX: usize = 4;

@@ -45,7 +45,7 @@ use crate::tasks::spawn_blocking;
 /// A running standalone frontend.
 pub struct Standalone {
     registrar: Arc<Registrar>,
-    /// Signs the results of config updates.
+    /// The frontend's enrolment key, which signs the results of config updates.
     key: Arc<SigningKey>,
     addresses: Vec<SocketAddr>,
     tasks: TaskTracker,
@@ -72,7 +72,7 @@ impl Standalone {
             services::wait_for_room(&disks, config.operations.as_ref()).await;
         }
         begin_start_step("loading the keys and checking the folders");
-        // Load on a blocking thread, because a token may take long to answer.
+        // Load the keys on a blocking thread, because an HSM may take long to answer.
         let setup =
             spawn_blocking(move || Setup::load(config).inspect(|it| tighten_data(&it.config.data_dir))).await??;
         let (recorders, recorders_guard) = Recorders::start(setup.config.audit.as_ref(), &setup.config.traces)?;
@@ -109,7 +109,8 @@ impl Standalone {
         self.registrar.hosting().relays.list()
     }
 
-    /// Waits for a fault that only a restart cures. After a full disk the process replaces itself instead.
+    /// Waits for a fault that only a restart cures, and returns it. If the fault is a full disk, this does not return:
+    /// the process replaces itself with a new one, which waits for space.
     pub async fn fault(&mut self) -> anyhow::Error {
         let Some(fault) = self.faults.recv().await else { return std::future::pending().await };
         fault.log();
@@ -128,7 +129,7 @@ impl Standalone {
         drop(spawn_blocking(move || self.key.token().map(TokenKey::close)).await);
     }
 
-    /// Serves clients and the operator.
+    /// Opens the listeners for clients, the HTTP services and the status socket, and starts their tasks.
     async fn serve(
         &mut self,
         setup: Setup,
@@ -173,7 +174,8 @@ impl Standalone {
                 drop(short_path);
             });
         }
-        // A task owns the observer, so that the frontend keeps running if its handle is dropped.
+        // A task that never ends owns the status observer and the registrar, so that the frontend keeps running if its
+        // `Standalone` handle is dropped.
         self.spawn(async move {
             let _kept = (observer, registrar);
             std::future::pending().await
@@ -186,7 +188,8 @@ impl Standalone {
     }
 }
 
-/// Starts the registrar with the channels that an administrator has joined, and those that the settings name.
+/// Starts the registrar, which manages the frontend's channels: those that an administrator has joined, and those in
+/// `BFT.Channels`.
 async fn registrar(
     setup: &Setup,
     channels: Channels,

@@ -1,18 +1,20 @@
-//! The signals that ask a node or `dev` to stop in order.
+//! The signals that ask a node or `dev` for an orderly shutdown.
 
 use anyhow::Context as _;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-/// What a program does when the terminal closes that it was started from.
+/// What a program does on SIGHUP, which it gets when its terminal closes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Terminal {
-    /// Stop in order.
+    /// Shut down in an orderly way.
     EndWith,
-    /// Keeps the inherited behaviour: a parent that ignores the signal wants the program to stay.
+    /// Keep the inherited handling of SIGHUP: a parent that ignores the signal, such as `nohup`, wants the program to
+    /// stay.
     Outlive,
 }
 
-/// From when this exists, no signal that means "stop" ends the process by itself.
+/// Handlers for the signals that ask for a shutdown. Once they are installed, those signals do not kill the process,
+/// and the caller must act on them.
 #[derive(Debug)]
 pub struct StopSignals {
     interrupt: Signal,
@@ -21,10 +23,10 @@ pub struct StopSignals {
 }
 
 impl StopSignals {
-    /// Begins to listen. Must be called inside a tokio runtime.
+    /// Installs the signal handlers. Must be called inside a tokio runtime.
     ///
     /// # Errors
-    /// The system does not let this process listen.
+    /// The system refuses to install a handler.
     pub fn hear(terminal: Terminal) -> anyhow::Result<Self> {
         let hear = |kind| signal(kind).context("cannot listen for signals");
         let hang_up = match terminal {
@@ -34,7 +36,7 @@ impl StopSignals {
         Ok(Self { interrupt: hear(SignalKind::interrupt())?, terminate: hear(SignalKind::terminate())?, hang_up })
     }
 
-    /// Waits for one, and names it.
+    /// Waits for the next stop signal, and returns its name.
     pub async fn next(&mut self) -> &'static str {
         let hang_up = async {
             match &mut self.hang_up {
@@ -50,13 +52,14 @@ impl StopSignals {
     }
 }
 
-/// Keeps signals that a Go program ignores from ending this process, for good. A write beyond the file size limit then
-/// fails as on a full disk. Must be called inside a tokio runtime.
+/// Ignores, for the life of the process, the signals that a Go program such as Fabric's orderer ignores. A write beyond
+/// the file size limit then fails as on a full disk. Must be called inside a tokio runtime.
 ///
-/// Without a terminal it ignores SIGHUP too. Hooks send that to ask for a reload, and systemd takes it for a clean end.
+/// Without a terminal it ignores SIGHUP too. Hooks send that signal to ask for a reload, and systemd would take the
+/// exit for a clean one.
 ///
 /// # Errors
-/// The system does not let this process listen.
+/// The system refuses to install a handler.
 pub fn ignore_other_signals() -> anyhow::Result<()> {
     replica_host::log::stray_signals::ignore().context("cannot listen for signals")
 }

@@ -1,4 +1,4 @@
-//! Starts tasks through a box.
+//! Spawns tokio tasks as boxed futures, to keep the compiled code small.
 //!
 //! Tokio's task code is compiled four times for each type of future, and twice for each closure. With the node's many
 //! tasks that is thousands of functions. Boxed, all tasks with the same result share one copy.
@@ -10,17 +10,18 @@ pub(crate) use replica_host::work_pool::blocking::spawn_blocking;
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::task::{JoinHandle, block_in_place};
 
-/// As [`tokio::spawn`].
+/// Like [`tokio::spawn`], but boxes the future first.
 #[track_caller]
 pub(crate) fn spawn<T: Send + 'static>(task: impl Future<Output = T> + Send + 'static) -> JoinHandle<T> {
     let task: BoxFuture<'static, T> = Box::pin(task);
     tokio::spawn(task)
 }
 
-/// Awaits a future that may wait for a disk while it is polled. Another thread takes over the worker's tasks meanwhile,
-/// or they would stand still with the disk, and so would the probes that tell of it.
+/// Awaits a future that may block on a disk while it is polled. Another thread takes over the tokio worker's other
+/// tasks meanwhile. Otherwise they would hang with the disk, including the health probes that should report it.
 pub(crate) fn aside<T>(future: impl Future<Output = T>) -> impl Future<Output = T> {
-    // Unoptimised, every caller would copy it onto the stack, and the start of a group is large.
+    // Box the future. In an unoptimised build every caller would copy it onto the stack, and the future that starts a
+    // group is large.
     let mut future = Box::pin(future);
     poll_fn(move |context| match Handle::current().runtime_flavor() {
         RuntimeFlavor::MultiThread => block_in_place(|| future.as_mut().poll(context)),

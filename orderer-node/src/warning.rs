@@ -1,4 +1,4 @@
-//! A warning with what it is about, so that nobody has to tell that from its text.
+//! Warnings for the operator. Each has a typed subject, so that code need not infer it from the text.
 
 use std::fmt;
 
@@ -20,12 +20,12 @@ pub enum Subject {
     /// A group, by the first digits of its id.
     Group(String),
     Channel(String),
-    /// The BlockValidation policy of this channel.
+    /// The BlockValidation policy of the named channel is too weak.
     WeakPolicy(String),
-    /// Whether peers reach this node and the blocks that they need, in this channel or in all. A sound setup or a
-    /// stranger can cause such a warning, so nothing fails for it.
+    /// Whether peers can reach this node and the blocks that they need, in the named channel or in all. A correct
+    /// deployment or an unknown client can cause such a warning too, so no check fails because of it.
     Reach(Option<String>),
-    /// A panic that the process has survived. The warning lasts until a restart, so no check fails for it.
+    /// A panic that the process has survived. The warning lasts until a restart, so no check fails because of it.
     Bug,
 }
 

@@ -2,7 +2,7 @@
 
 use mimalloc::MiMalloc;
 
-/// Keeps memory use flat in a process that runs for months.
+/// The allocator is mimalloc, because it keeps memory use flat in a process that runs for months.
 #[global_allocator]
 static ALLOCATOR: MiMalloc = MiMalloc;
 

@@ -73,7 +73,7 @@ async fn run(config: Config, log: Arc<dyn LogSpec>) -> anyhow::Result<()> {
         () = &mut stopped => return Ok(()),
     };
     tokio::select! {
-        // An orderly stop would wait for the disk that has failed.
+        // After a fault, exit without the orderly stop, which would wait for the disk that has failed.
         fault = running.fault() => return Err(fault),
         () = stopped => {}
     }
@@ -86,5 +86,5 @@ async fn run(config: Config, log: Arc<dyn LogSpec>) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// A disk or token may hang.
+/// How long an orderly stop may take. It needs a limit, because a disk or an HSM may hang.
 const STOP_TIME_MAX: Duration = Duration::from_secs(15);

@@ -1,4 +1,4 @@
-//! The program `orderer`: a node in the place of Fabric's, and every command of its operator.
+//! The program `orderer`, which replaces Fabric's orderer. It starts a node, and has all commands for operators.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -78,7 +78,7 @@ pub fn main() -> ExitCode {
     finish("orderer", serves, ended)
 }
 
-/// The settings of the node for which a command acts.
+/// Loads the node's settings for an operator's command, and applies those that hold for the whole process.
 fn load() -> anyhow::Result<Config> {
     let config = config::load_for(Program::Node, &environment(), &working_dir()?)?.config;
     config.apply_to_process();
@@ -90,7 +90,7 @@ fn run_dev(arguments: dev::DevArgs) -> anyhow::Result<()> {
     tokio::runtime::Builder::new_multi_thread().enable_all().build()?.block_on(dev::run(arguments))
 }
 
-/// The settings go to standard output, and the remarks on them to standard error.
+/// Prints the settings in force to standard output, and any warnings about them to standard error.
 fn print_config() -> anyhow::Result<()> {
     let Loaded { path, config, notices } = config::load(&environment(), &working_dir()?)?;
     for notice in notices {
@@ -106,7 +106,8 @@ fn print_config() -> anyhow::Result<()> {
 fn own_socket() -> anyhow::Result<PathBuf> {
     let environment = environment();
     let loaded = config::load(&environment, &working_dir()?);
-    // An operator's shell lacks the variables of the systemd unit. Any other settings may mean another node.
+    // An operator's shell lacks the variables of the systemd unit, so it may compute a wrong socket path. Use the
+    // unit's socket if the shell finds the unit's settings file or none. Any other settings may mean another node.
     let has_file_of_unit = match &loaded {
         Ok(loaded) => loaded.path.starts_with(SETTINGS_OF_UNIT) && !commands::status_socket(&loaded.config).exists(),
         Err(error) => matches!(error, ConfigError::NotFound { .. }),
@@ -127,7 +128,8 @@ fn start() -> anyhow::Result<()> {
     })
 }
 
-/// Fabric's operators request a dump with SIGUSR1. This node has none, but an unhandled signal would end it.
+/// Answers SIGUSR1 with a log line. Fabric's operators send that signal to get a goroutine dump. This node has no such
+/// dump, but an unhandled signal would end it.
 async fn answer_user_signals(mut asked: Signal) {
     while asked.recv().await.is_some() {
         tracing::info!(

@@ -1,4 +1,5 @@
-//! What both programs do around their work: read the settings, start the log, and report the last error.
+//! The start and the end of the programs `orderer` and `frontend-shim`: read the settings, start the log, and report
+//! the final error.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -20,7 +21,7 @@ pub(super) fn working_dir() -> anyhow::Result<PathBuf> {
     std::env::current_dir().context("there is no working directory")
 }
 
-/// Reads the settings of a program that is to serve, starts its log, and logs the remarks on the settings.
+/// Reads the settings of a node or frontend, starts its log, and logs any notices about the settings.
 pub(super) fn load_and_log(program: Program) -> anyhow::Result<(Config, Arc<dyn LogSpec>)> {
     let Loaded { path, config, notices } = config::load_for(program, &environment(), &working_dir()?)?;
     let log = logging::start(&config.log, &config.log_format)?;
@@ -29,8 +30,8 @@ pub(super) fn load_and_log(program: Program) -> anyhow::Result<(Config, Arc<dyn 
     Ok((config, Arc::new(log)))
 }
 
-/// Reports the error, if there is one. A process that has served reports it in the format of its log, because a
-/// collector that reads that format would drop any other line.
+/// Reports the program's final error, if any, and returns the exit code. A node or frontend reports the error in its
+/// log format, because a log collector that reads that format would drop any other line.
 pub(super) fn finish(name: &str, has_served: bool, ended: anyhow::Result<()>) -> ExitCode {
     let Err(error) = ended else { return ExitCode::SUCCESS };
     let (line, environment) = (format!("{name}: {}", error_text::describe(&error)), environment());

@@ -44,7 +44,7 @@ pub struct Pending {
 
 #[derive(Debug)]
 struct Sending {
-    /// Bounded by the semaphore `places`.
+    /// The queue of envelopes to send. The semaphore `BroadcastClient::places` bounds its length.
     envelopes: mpsc::UnboundedSender<Bytes>,
     waiting: Arc<Mutex<Waiting>>,
 }
@@ -88,7 +88,7 @@ impl BroadcastClient {
         let place = place.map_err(|_| self.connection.closed("the stream is closed"))?;
         let (sender, answer) = oneshot::channel();
         queue.push_back((sender, place));
-        // Sending fails only if the reader task has ended, and that task fails the submission.
+        // Sending fails only if the task that reads the answers has ended, and that task fails all pending submissions.
         let _ = sending.envelopes.send(envelope);
         Ok(Pending { answer, connection: self.connection.clone() })
     }

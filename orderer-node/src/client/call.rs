@@ -27,13 +27,13 @@ pub struct Caller {
     requests: SendRequest<Bytes>,
 }
 
-/// The I/O of a [`Caller`]'s connection. Calls make progress only while [`Self::run`] is polled.
+/// Drives the I/O of a [`Caller`]'s connection. Calls make progress only while [`Self::run`] is polled.
 pub struct CallerDriver {
     name: Arc<str>,
     connection: h2::client::Connection<Box<dyn ByteStream>>,
 }
 
-/// An envelope in gRPC's framing, for any number of calls.
+/// An envelope in gRPC's framing. It can be sent any number of times.
 #[derive(Clone, Debug)]
 pub struct Call {
     message: Bytes,
@@ -60,7 +60,7 @@ impl Call {
 }
 
 impl Caller {
-    /// Connects, within five seconds.
+    /// Connects to `endpoint`, or fails after five seconds. The caller must run the returned driver.
     pub async fn connect(endpoint: &Endpoint) -> Result<(Self, CallerDriver), ClientError> {
         let name: Arc<str> = endpoint.name().into();
         let failed = |why: String| ClientError::Connect { endpoint: name.to_string(), why };
@@ -146,7 +146,7 @@ fn first_message(body: &Bytes) -> Option<Bytes> {
     rest.get(..u32::from_be_bytes(*length) as usize).map(|message| body.slice_ref(message))
 }
 
-/// What the server says about a call that it ended without an answer.
+/// The gRPC status and message of a call that the server ended without an answer.
 fn reason(trailers: &HeaderMap) -> String {
     let text = |name: &str| trailers.get(name).and_then(|value| value.to_str().ok()).unwrap_or("none");
     format!("gRPC status {}, message {}", text("grpc-status"), text("grpc-message").replace("%20", " "))

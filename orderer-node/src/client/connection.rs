@@ -138,7 +138,7 @@ impl Endpoint {
         &self.name
     }
 
-    /// Connects, within five seconds.
+    /// Opens an HTTP/2 connection, or fails after five seconds.
     pub async fn connect(&self) -> Result<Connection, ClientError> {
         let failed = |why: String| ClientError::Connect { endpoint: self.name.clone(), why };
         let connected = tokio::time::timeout(CONNECT_TIMEOUT, self.transport.clone().open_channel()).await;
@@ -148,7 +148,7 @@ impl Endpoint {
         Ok(Connection { name: self.name.as_str().into(), channel })
     }
 
-    /// Opens the bare byte stream, within five seconds.
+    /// Opens the TLS, TCP or Unix stream without HTTP/2, or fails after five seconds.
     pub async fn dial(&self) -> Result<Box<dyn ByteStream>, ClientError> {
         let failed = |why: String| ClientError::Connect { endpoint: self.name.clone(), why };
         let dialled = tokio::time::timeout(CONNECT_TIMEOUT, self.transport.clone().connect()).await;
@@ -156,7 +156,7 @@ impl Endpoint {
         dialled.map(TokioIo::into_inner).map_err(|error| failed(innermost(&error)))
     }
 
-    /// The scheme and authority of requests.
+    /// The scheme and authority for the URIs of requests, such as `https://host:port`.
     pub fn origin(&self) -> String {
         match &self.transport {
             Transport::Tls { address, .. } => format!("https://{address}"),
@@ -200,7 +200,7 @@ fn innermost(error: &dyn std::error::Error) -> String {
     }
 }
 
-/// Opens the byte stream of a connection, ignoring the URI.
+/// Lets tonic open its connection over our own transport. The URI that tonic passes is ignored.
 #[derive(Clone)]
 struct Connector(Transport);
 

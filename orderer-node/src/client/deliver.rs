@@ -33,7 +33,7 @@ impl DeliverClient {
     /// Opens a stream and requests a range, signed by `factory`.
     ///
     /// # Errors
-    /// The stream cannot be opened, or the token with the key fails.
+    /// The stream cannot be opened, or the HSM that holds the signing key fails.
     pub async fn open(connection: &Connection, factory: &EnvelopeFactory, seek: Seek) -> Result<Self, ClientError> {
         Self::open_at(Server::Orderer, connection, factory, seek).await
     }
@@ -60,7 +60,7 @@ impl DeliverClient {
     /// Requests another range on the same stream, after [`Self::next`] has returned `None` for the previous one.
     ///
     /// # Errors
-    /// The stream is closed, or the token with the key fails.
+    /// The stream is closed, or the HSM that holds the signing key fails.
     pub async fn seek(&mut self, seek: Seek) -> Result<(), ClientError> {
         let request = self.factory.try_seek(&seek).await.map_err(ClientError::Material)?;
         let sent = self.requests.send(request).await;

@@ -22,7 +22,7 @@ use tokio::sync::mpsc;
 use super::seek::Seek;
 use crate::tasks::spawn_blocking;
 
-/// How many envelopes may be signed before they fall due.
+/// How many envelopes a load may sign in advance of sending them.
 const SIGNED_AHEAD_MAX: usize = 4096;
 
 /// Signs envelopes for one channel. Cloning is cheap.
@@ -115,7 +115,7 @@ impl EnvelopeFactory {
         canonical::encode(&payload, &self.identity.sign(&payload))
     }
 
-    /// Like [`Self::seek`], for a key that may be in a token. The token is called on a blocking thread, and may fail.
+    /// Like [`Self::seek`], for a key that may be in an HSM. The HSM is called on a blocking thread, and may fail.
     pub(super) async fn try_seek(&self, seek: &Seek) -> Result<Bytes, String> {
         if self.identity.key().token().is_none() {
             return Ok(self.seek(seek));

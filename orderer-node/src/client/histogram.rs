@@ -10,7 +10,8 @@ use super::limits::LATENCY_MAX;
 #[derive(Clone, Debug)]
 pub struct LatencyHistogram(Histogram<u64>);
 
-/// Latencies of the envelopes delivered so far, counted from their due times.
+/// Percentiles of the latencies of delivered envelopes. A latency counts from the time at which the envelope was
+/// scheduled to be sent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Latencies {
     pub count: u64,
@@ -35,7 +36,7 @@ impl LatencyHistogram {
         self.0.saturating_record(u64::try_from(latency.as_micros()).unwrap_or(u64::MAX));
     }
 
-    /// The lowest latency that covers this share of the recorded ones, from 0 to 1.
+    /// The latency that the given share of all recorded latencies does not exceed. `share` is between 0 and 1.
     #[must_use]
     pub fn quantile(&self, share: f64) -> Duration {
         Duration::from_micros(self.0.value_at_quantile(share))

@@ -72,7 +72,8 @@ impl LatencyRecorder {
         }))
     }
 
-    /// Records that an envelope, due at `due`, is about to be sent.
+    /// Records that an envelope is about to be sent. Its latency counts from `due`, the time for which it was
+    /// scheduled.
     pub fn on_submitted(&self, key: EnvelopeKey, due: Instant) {
         self.record().in_flight.insert(key, InFlight { due, is_acknowledged: false });
     }

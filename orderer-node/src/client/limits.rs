@@ -1,17 +1,18 @@
-//! The limits of the client.
+//! The limits of the Broadcast client and of the load that it generates.
 
 use std::time::Duration;
 
-/// Unanswered envelopes on one Broadcast stream. The server bounds its read-ahead separately.
+/// The most unanswered envelopes on one Broadcast stream. The server has its own limit on how far it reads ahead.
 pub const STREAM_OUTSTANDING_MAX: usize = 4096;
 
-/// Envelopes submitted but not yet delivered. Further ones that fall due are skipped and counted.
+/// The most envelopes that a load may have submitted but not yet seen in a block. Beyond it, envelopes are skipped and
+/// counted.
 pub const OUTSTANDING_MAX: usize = 200_000;
 
-/// Delivered envelopes that are remembered to detect duplicates.
+/// How many delivered envelopes are remembered, to detect one that is delivered twice.
 pub(super) const DELIVERED_REMEMBERED_MAX: usize = 200_000;
 
-/// How long a lane waits before it connects again.
+/// How long a Broadcast stream of a load waits before it connects again.
 pub(super) const RECONNECT_PAUSE: Duration = Duration::from_millis(100);
 
 /// The upper bound of a latency histogram; longer latencies count as this.

@@ -81,7 +81,7 @@ impl OpenLoop {
 
     /// Stops sending new envelopes and waits up to `timeout` for the remaining answers.
     pub async fn stop(self, timeout: Duration) -> LoadCounts {
-        // The pacer owns the senders of the queues, so dropping it tells the lanes to finish.
+        // The pacing task owns the senders of the streams' queues, so dropping it tells the streams to finish.
         drop(self.pacer);
         let answered = async {
             for lane in self.lanes {
@@ -93,7 +93,7 @@ impl OpenLoop {
     }
 }
 
-/// Hands out envelopes as they fall due.
+/// The task that distributes envelopes over the Broadcast streams at the planned rate.
 struct Pacer {
     queues: Vec<mpsc::Sender<Job>>,
     turn: usize,
@@ -117,7 +117,7 @@ impl Pacer {
         }
     }
 
-    /// Gives an envelope to the next lane that has capacity.
+    /// Gives an envelope to the next Broadcast stream that has capacity, or counts it as skipped.
     fn on_due(&mut self, envelope: Bytes, due: Instant) {
         self.shared.due.fetch_add(1, Relaxed);
         let key = EnvelopeKey::of(&envelope);

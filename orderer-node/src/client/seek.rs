@@ -52,7 +52,7 @@ impl Seek {
         Self { from: Position::Number(from), to: Position::Number(to), content: Content::Blocks }
     }
 
-    /// The same range with other content.
+    /// This range of blocks, with another choice of which parts of each block to send.
     #[must_use]
     pub const fn with_content(mut self, content: Content) -> Self {
         self.content = content;

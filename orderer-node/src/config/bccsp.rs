@@ -7,7 +7,7 @@ use super::error::ConfigError;
 use super::notice::Notice;
 use super::settings::Settings;
 
-/// The token that holds the key; none if the key is in a file.
+/// The settings of the HSM (PKCS#11 token) that holds the signing key. `None` if the key is in a file.
 pub(super) fn token(settings: &Settings, notices: &mut Vec<Notice>) -> Result<Option<TokenSettings>, ConfigError> {
     let key = |name: &str| format!("General.BCCSP.PKCS11.{name}");
     let provider = settings.choice("General.BCCSP.Default", &[("SW", "SW"), ("PKCS11", "PKCS11")])?.unwrap_or("SW");

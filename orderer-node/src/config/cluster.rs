@@ -11,7 +11,7 @@ use super::settings::Settings;
 /// The resolved `General.Cluster` section.
 #[derive(Debug)]
 pub(super) struct Cluster {
-    /// The listener for nodes alone, if there is one.
+    /// The separate listener for connections from other nodes, if one is configured.
     pub listen: Option<ClusterListen>,
     /// The certificate and key presented to nodes that connect to this process.
     pub server: CertificateFiles,
@@ -40,7 +40,7 @@ pub(super) fn tls_files(settings: &Settings, section: &str, why_needed: &str) ->
     })
 }
 
-/// Reads `General.Cluster`. Nodes speak TLS with each other, always.
+/// Reads the section `General.Cluster`. Connections between nodes always use TLS, so a certificate is required.
 pub(super) fn cluster(
     settings: &Settings,
     general: &ListenAddress,

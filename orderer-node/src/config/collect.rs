@@ -40,8 +40,8 @@ impl Collection {
         }
     }
 
-    /// The settings in one entry of `BFT.Listeners`. An unknown key is an error here, because a listener that lost its
-    /// TLS or its mode to a misspelling would be open to more clients than its operator thinks.
+    /// Collects the settings in one entry of `BFT.Listeners`. An unknown key is an error here, because a listener whose
+    /// TLS or file mode is lost to a misspelling would be open to more clients than its operator thinks.
     pub(super) fn of_listener(path: &Path, entry: Node) -> Result<Settings, ConfigError> {
         let mut collection = Self::new(path);
         collection.add_listener_section(keys::LISTENERS, entry)?;
@@ -117,7 +117,8 @@ impl Collection {
     pub(super) fn add_environment(&mut self, environment: &Environment) {
         for (name, text) in environment.beginning_with(keys::PREFIX) {
             match keys::overridden_by(name) {
-                // An empty variable with quotes or a carriage return must not replace the file's value by the default.
+                // Treat a variable that holds only quotes or white space, such as a carriage return, as unset.
+                // Otherwise it would replace the file's value by the default.
                 Some(Place::Key(key)) if value::unquoted(text).is_empty() && !keys::LITERAL_KEYS.contains(&key) => {}
                 Some(Place::Key(key)) => {
                     let origin = SettingSource::Variable(name.to_owned());
@@ -148,8 +149,8 @@ impl Collection {
         // Suggest a known name only if at most half of its letters differ.
         let distances = names.iter().map(|name| (strsim::levenshtein(&lower, &name.to_ascii_lowercase()), name));
         let nearest = distances.filter(|(edits, name)| edits * 2 <= name.len()).min().map(|(_, name)| name);
-        // Fabric describes `Security` as the security level, so suggest it for `SecurityLevel`, which Fabric ignores
-        // too.
+        // Fabric's sample file describes the key `Security` as the security level, so suggest it for `SecurityLevel`.
+        // Fabric ignores that misspelling too.
         let nearest = nearest.or_else(|| names.iter().find(|name| lower == name.to_ascii_lowercase() + "level"));
         // Keep PINs out of the log. If a colon or the space after it is missing, or braces surround the value, YAML
         // reads a PIN or a part of it as a key.

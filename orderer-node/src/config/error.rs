@@ -54,7 +54,7 @@ pub enum ConfigError {
     Value {
         /// Where the value was written.
         origin: SettingSource,
-        /// The key, with its sections.
+        /// The full name of the key, such as `General.TLS.Enabled`.
         key: String,
         /// What is wrong with the value, worded to continue a sentence that begins with the key.
         why: String,

@@ -1,26 +1,27 @@
-//! One node's settings for the life cycle of its groups.
+//! The keys of `BFT.Ordering` that may differ between the members of a group: level, pruning, scrubbing and takeover.
 
 use std::time::Duration;
 
 use block_store::limits::SCRUB_BYTES_PER_SECOND;
 use blockcutter::Level;
 
-/// One node's settings for the life cycle of its groups.
+/// The keys of `BFT.Ordering` that concern this node's groups and ledgers, and may differ between members.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupLife {
-    /// The highest level to which this node consents. The node still executes whichever level its groups have reached.
+    /// The highest level (version of the replicated rules) to which this node lets its groups rise. The node still
+    /// executes any level that a group has already reached.
     pub level: Level,
     /// Whether `level` was set explicitly in the settings.
     pub(crate) is_level_written: bool,
-    /// How long a group without channels must be quiet before it ends.
+    /// How long a group that has no channels left must be idle before this node stops its replica.
     pub rest_time: Duration,
     /// The size above which the ledger of a channel is pruned.
     pub ledger_bytes_max: Option<u64>,
-    /// The rate at which all ledgers are read to find damage. 0 switches the scrub off.
+    /// The rate of the scrub, which reads all ledgers in the background to find damage. 0 switches it off.
     pub(crate) scrub_bytes_per_second: u64,
-    /// Does the node also serve the clients of channels that it only follows?
+    /// Whether the node also serves the clients of channels that it follows without being a consenter.
     pub(crate) serves_followed: bool,
-    /// The addresses of the consenters that no takeover waits for.
+    /// The addresses of consenters that this node does not wait for when it takes over a chain from Fabric's orderer.
     pub(crate) take_over_without: Vec<String>,
 }
 
@@ -39,21 +40,22 @@ impl Default for GroupLife {
 }
 
 impl GroupLife {
-    /// Validates the configured level. The default is the highest level.
+    /// Validates `BFT.Ordering.Level`, the highest version of the replicated rules to which this node consents. The
+    /// default is the highest that this release has.
     pub fn level(written: Option<u16>) -> Result<Level, String> {
         let (level, first, highest) = (written.map_or(Level::HIGHEST, Level), Level::FIRST, Level::HIGHEST);
         let known = Some(level).filter(|level| (first..=highest).contains(level));
         known.ok_or_else(|| format!("this release has levels {first} to {highest}, not {level}"))
     }
 
-    /// Validates the time after which a group without channels ends. A group that restarts needs some time to be of
-    /// use.
+    /// Validates `BFT.Ordering.RestTime`, the idle time after which a group without channels is stopped. It has a
+    /// minimum, because a group that is started again needs some time to be of use.
     pub(crate) fn rest_time(written: Duration) -> Result<Duration, &'static str> {
         if written < Duration::from_secs(3) { Err("must be at least 3 s") } else { Ok(written) }
     }
 
-    /// Validates the list of consenters that no takeover waits for. They are named by address, because an id would mean
-    /// a different node in each `etcdraft` channel.
+    /// Validates `BFT.Ordering.TakeOverWithout`, the consenters not to wait for when taking over from Fabric's orderer.
+    /// They are named by address, because an id would mean a different node in each `etcdraft` channel.
     pub(crate) fn take_over_without(written: &[String]) -> Result<Vec<String>, String> {
         let is_address = |name: &str| {
             name.rsplit_once(':').is_some_and(|(host, port)| !host.is_empty() && port.parse::<u16>().is_ok())
@@ -64,7 +66,7 @@ impl GroupLife {
         }
     }
 
-    /// Converts the configured scrub rate from MiB per second to bytes per second.
+    /// Converts `BFT.Ordering.ScrubMiBPerSecond`, the rate at which ledgers are read to find damage, to bytes.
     pub(crate) fn scrub_bytes_per_second(written: Option<u32>) -> u64 {
         written.map_or(SCRUB_BYTES_PER_SECOND, |mib| u64::from(mib) << 20)
     }

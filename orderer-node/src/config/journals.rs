@@ -1,4 +1,4 @@
-//! Finds the journals of a node, and says where they belong.
+//! Finds a node's journals (its write-ahead logs), and determines the folder in which they belong.
 //!
 //! Journals belong in `BFT.JournalDir` or the data folder. They never belong in `Consensus.WALDir`: Fabric's BFT
 //! orderer survives the loss of that folder, so deployers leave it on a container's own disk. Releases up to 0.3.0 put
@@ -21,10 +21,12 @@ use super::notice::Notice;
 use super::resolve::DEFAULT_LEDGER;
 use super::settings::Settings;
 
-/// Sets `config.journal_dir` to where the journals are at present, so that a command finds them before any move.
+/// Sets `config.journal_dir` to the folder where the journals are at present, so that an operator's command finds them
+/// even if no start has moved them out of `Consensus.WALDir` yet.
 ///
 /// # Errors
-/// It is impossible to tell which journals are the latest.
+/// There are journals in two places, so that it is impossible to tell which are the latest, or a folder cannot be
+/// searched.
 pub(super) fn locate(
     settings: &Settings,
     config: &mut Config,
@@ -59,8 +61,9 @@ pub(super) fn locate(
     Ok(FabricFolders { wal, snapshots, journal_move })
 }
 
-/// Whether `wal` may hold this node's journals. No release combined the `WALDir` of Fabric's sample file with a
-/// non-default data folder, so journals found there in that case are another node's.
+/// Whether `wal`, the value of `Consensus.WALDir`, may hold this node's journals. No release used the `WALDir` of
+/// Fabric's sample file together with a non-default data folder, so journals found there in that case are another
+/// node's.
 fn may_hold_ours(settings: &Settings, wal: &Path, config: &Config) -> bool {
     let is_left_from_the_sample = wal == Path::new(SAMPLE_WAL)
         && matches!(settings.origin(WAL_DIR), SettingSource::Line(..))
@@ -76,11 +79,12 @@ fn plan_move(wal: PathBuf, at_home: &[PathBuf], config: &mut Config) -> Result<O
     let to = config.journal_dir.clone();
     match check_one_place(&left, at_home, &groups) {
         Ok(()) => config.journal_dir = Some(wal.clone()),
-        // Journals are in both places while a move is unfinished. Until it ends, the record still names the old folder.
+        // Journals are in both places while their move out of `WALDir` is unfinished. That is no conflict if the data
+        // folder's file `journal-folder` still names `WALDir`.
         Err(_) if recorded(&config.data_dir).ok().flatten().is_some_and(|was| is_same_folder(&was, &wal)) => {}
         Err(why) => return Err(why),
     }
-    // Journals directly in `groups` are in the data folder already.
+    // If `WALDir` is the data folder's subfolder `groups`, the journals need not be moved.
     Ok((!is_same_folder(&wal, &groups)).then_some(JournalMove { from: wal, to }))
 }
 
@@ -131,8 +135,8 @@ pub(crate) fn holds_journals(folder: &Path) -> anyhow::Result<bool> {
     Ok(!journals(folder, "").map_err(|why| anyhow::anyhow!("the folder of the journals {why}"))?.is_empty())
 }
 
-/// The folders `GROUP/below` in `folder` that hold a journal. A folder that cannot be listed is an error, since it may
-/// hold a journal.
+/// Lists the folders `folder/GROUP/below` that hold a journal, where `GROUP` is any group id. A folder that cannot be
+/// listed is an error, since it may hold a journal.
 fn journals(folder: &Path, below: &str) -> Result<Vec<PathBuf>, String> {
     let mut found = Vec::new();
     for group in group_folders(folder).map_err(|error| unsearchable(folder, &error.source))? {
@@ -167,7 +171,7 @@ pub(crate) fn holds_fabrics_snapshots(channel: &Path) -> bool {
     entries(channel).any(|file| file.extension().is_some_and(|it| it == "snap"))
 }
 
-/// The folders of Fabric's write-ahead logs.
+/// The folder of each channel's write-ahead log that Fabric's orderer has left in `wal`.
 pub(crate) fn fabrics_logs(wal: &Path) -> BTreeMap<ChannelId, PathBuf> {
     entries(wal)
         .filter(|log| holds_fabrics_log(log))
@@ -179,7 +183,8 @@ fn entries(folder: &Path) -> impl Iterator<Item = PathBuf> + use<> {
     std::fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path())
 }
 
-/// The file in the data folder that records the id and then the path of the journals' folder.
+/// The name of the file in the data folder that records where the journals were at the last start. Its two lines are
+/// the id that marks their folder, and the folder's path.
 pub(crate) const RECORD: &str = "journal-folder";
 
 /// `Consensus.WALDir` in Fabric's sample file.

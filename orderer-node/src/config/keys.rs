@@ -41,7 +41,7 @@ impl Reason {
     }
 }
 
-/// A place in the tree of keys.
+/// What a name in `orderer.yaml`, or the name of a variable, refers to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Place {
     /// A key with a value.
@@ -65,7 +65,7 @@ pub(super) fn within(section: &str, name: &str) -> Option<Place> {
     if let Some(section) = SECTIONS.iter().find(|known| same(known)) {
         return Some(Place::Section(section));
     }
-    // The keys of a consensus plugin have no fixed schema.
+    // Ignore any unknown key under `Consensus`, because Fabric's consensus plugins have no fixed schema.
     section.eq_ignore_ascii_case("Consensus").then_some(Place::Ignored(Reason::Raft))
 }
 
@@ -110,7 +110,8 @@ pub(super) const PREFIX: &str = "ORDERER_";
 pub(super) const WAL_DIR: &str = "Consensus.WALDir";
 pub(super) const SNAP_DIR: &str = "Consensus.SnapDir";
 pub(super) const JOURNAL_DIR: &str = "BFT.JournalDir";
-/// The keys whose text is taken literally, and where stray quotes or spaces would not be revealed by a missing file.
+/// The keys whose text is taken literally, and where no "file not found" would reveal stray quotes or spaces. The node
+/// warns if their values have any.
 pub(super) const LITERAL_KEYS: [&str; 8] = [
     "General.LocalMSPID",
     "General.BCCSP.PKCS11.Library",
@@ -121,9 +122,9 @@ pub(super) const LITERAL_KEYS: [&str; 8] = [
     WAL_DIR,
     JOURNAL_DIR,
 ];
-/// The keystore's key as Fabric's sample file spells it.
+/// The setting for the keystore folder, as Fabric's sample file spells it.
 pub(super) const KEY_STORE: &str = "General.BCCSP.SW.FileKeyStore.KeyStore";
-/// The keystore's key as Fabric's orderer reads it.
+/// The setting for the keystore folder, as Fabric's orderer actually reads it.
 pub(super) const KEY_STORE_PATH: &str = "General.BCCSP.SW.FileKeyStore.KeyStorePath";
 /// The keys whose values are lists of sections. No variable can set them.
 pub(super) const LISTS_OF_SECTIONS: [&str; 2] = [KEY_IDS, LISTENERS];

@@ -28,7 +28,8 @@ fn listener(file: &Settings, entry: &Node) -> Result<ClientListener, ConfigError
             return Err(ConfigError::Form { path: file.path.clone(), line: entry.line, why });
         }
     };
-    // Even an empty section asks for TLS, so that a template's missing values do not leave the listener open.
+    // Even an empty `TLS` section asks for TLS. Otherwise a template with missing values would yield a plaintext
+    // listener.
     let is_tls = |field: &Entry| field.key.eq_ignore_ascii_case("TLS");
     let has_tls = matches!(&entry.content, Content::Section(fields) if fields.iter().any(is_tls));
     Ok(ClientListener {

@@ -34,8 +34,8 @@ pub enum Program {
     Frontend,
 }
 
-/// Finds the file as Fabric does and reads it: in `FABRIC_CFG_PATH`, then in the working directory, then in
-/// `/etc/hyperledger/fabric`; named `orderer.yaml` or `orderer.yml`.
+/// Finds the settings file as Fabric does, and reads it. It is `orderer.yaml` or `orderer.yml`, in `FABRIC_CFG_PATH`,
+/// else in the working directory, else in `/etc/hyperledger/fabric`.
 pub fn load(environment: &Environment, working_dir: &Path) -> Result<Loaded, ConfigError> {
     load_settings(environment, working_dir).map(|(loaded, _)| loaded)
 }

@@ -44,7 +44,7 @@ pub struct Config {
     /// The folder for journals, if not `data_dir`. It may be on a faster disk, for example.
     pub journal_dir: Option<PathBuf>,
     pub(crate) fabric_folders: FabricFolders,
-    /// Whether the journal waits for the disk.
+    /// Whether writes to the journal are synced to the disk before the node acts on them.
     pub durability: Durability,
     /// Whether the node verifies clients' signatures itself, or trusts the frontends to have done so.
     pub verification: Verification,
@@ -52,21 +52,23 @@ pub struct Config {
     pub channels: Vec<PathBuf>,
     /// Address overrides: the `host:port` in the channels' configurations, and the one to dial instead.
     pub addresses: BTreeMap<String, String>,
-    /// Limits of the protocol. [`Config::group_settings`] takes precedence where both have a value.
+    /// Timeouts and limits of the consensus protocol. [`Config::group_settings`] takes precedence where both have a
+    /// value.
     pub limits: Limits,
     /// The settings that all members of a group must share, besides the channels' configurations.
     pub group_settings: GroupSettings,
-    /// This node's settings for the life cycle of its groups, such as the highest level and when an idle group ends.
+    /// The ordering settings that may differ between members, such as the highest level and the size limit of ledgers.
     pub group_life: GroupLife,
     /// Unix sockets to serve on.
     pub sockets: Sockets,
     /// Whether this process also runs a frontend: Broadcast and Deliver on its own listener.
     pub embedded_frontend: bool,
-    /// Whether clients' signatures are verified with this project's own curve arithmetic, and not by AWS-LC.
+    /// Whether clients' signatures are verified with this project's own curve arithmetic, and not by the library
+    /// AWS-LC.
     pub signature_tables: bool,
-    /// Whether the process reports the processor time of each stage.
+    /// Whether the process measures the processor time of each stage of its pipeline, such as verifying or signing.
     pub stage_times: bool,
-    /// Whether every entry to a stage is timed, instead of a sample.
+    /// Whether every entry to a stage of the pipeline is timed, instead of a sample of the entries.
     pub stage_times_exact: bool,
     /// The listener for the channel participation API.
     pub admin: Option<HttpListener>,
@@ -97,7 +99,7 @@ pub struct Config {
 }
 
 impl Config {
-    /// Switches the signature tables and the stage timers as configured. Both hold for the whole process.
+    /// Applies `signature_tables`, `stage_times` and `stage_times_exact`. These settings hold for the whole process.
     pub fn apply_to_process(&self) {
         if !self.signature_tables {
             fabric_channel::switch_tables_off();
@@ -117,8 +119,8 @@ impl Config {
         LocalMsp::load_with_token(&self.msp.dir, &self.msp.keystore, self.token.as_ref(), &self.msp.id)
     }
 
-    /// The folder that holds the journals once a start has moved them out of `Consensus.WALDir`. `None` stands for the
-    /// data folder.
+    /// The folder that will hold the journals after the next start, which moves any journals out of `Consensus.WALDir`.
+    /// `None` stands for the data folder.
     pub(crate) fn journal_dir_after_start(&self) -> Option<&PathBuf> {
         self.fabric_folders.journal_move.as_ref().map_or(self.journal_dir.as_ref(), |plan| plan.to.as_ref())
     }
@@ -130,7 +132,7 @@ pub struct ClusterListen {
     pub listen_address: ListenAddress,
 }
 
-/// The local MSP.
+/// Where the files of the node's local MSP are, and its MSP ID.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LocalMspFiles {
     /// The folder, laid out as in fabric-channel/CONTRACT.md#local-msp.
@@ -141,7 +143,7 @@ pub struct LocalMspFiles {
     pub id: String,
 }
 
-/// Unix sockets.
+/// The paths of the Unix sockets on which the process serves.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Sockets {
     /// Broadcast and Deliver for programs on the same machine.
@@ -161,7 +163,8 @@ pub struct ClientListener {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ListenOn {
     Tcp(ListenAddress),
-    /// A Unix socket. Without a `mode`, other users cannot connect, and the umask decides whether the group can.
+    /// A Unix socket, with its file mode. Without a `mode`, other users cannot connect, and the umask decides whether
+    /// the owner's group can.
     Unix {
         path: PathBuf,
         mode: Option<u32>,
@@ -181,18 +184,18 @@ impl Config {
     }
 }
 
-/// The folders of Fabric's consensus, in which this node keeps nothing.
+/// The folders that the section `Consensus` names for Fabric's orderer. This node keeps none of its own state there.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct FabricFolders {
     /// `Consensus.WALDir`.
     pub(crate) wal: Option<PathBuf>,
     /// `Consensus.SnapDir`.
     pub(crate) snapshots: Option<PathBuf>,
-    /// Set if `wal` holds journals, which the next start must move.
+    /// Set if `wal` holds journals of a release up to 0.3.0, which the next start must move.
     pub(crate) journal_move: Option<JournalMove>,
 }
 
-/// Journals that the next start must move.
+/// Journals that a release up to 0.3.0 kept in `Consensus.WALDir`, and that the next start must move.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct JournalMove {
     pub(crate) from: PathBuf,

@@ -6,13 +6,13 @@ use super::keys::LISTENERS;
 use super::model::{ClientListener, Config};
 use super::services::TlsFiles;
 
-/// Lists each file with its key. If one key's default is another key's file, that file is listed first under the key
-/// that was written.
+/// Lists each file that the process needs, with the settings key that names it. If one key defaults to another key's
+/// file, that file is listed first under the key that was written, so that an error names that key.
 pub(super) fn needed_files<'a>(config: &'a Config, listeners: &'a [ClientListener]) -> Vec<(&'static str, &'a Path)> {
     let mut files = vec![("General.LocalMSPDir", config.msp.dir.as_path())];
     let of_clients = listeners.iter().map(|listener| (&listener.tls, [LISTENERS; 3]));
     for (tls, keys) in [(&config.tls, GENERAL)].into_iter().chain(of_clients) {
-        // Without client authentication, a gRPC listener does not read the authorities.
+        // A gRPC listener needs the files of `ClientRootCAs` only if it requires client certificates.
         files.extend(
             tls.iter().flat_map(|tls| of_tls(tls, keys).take(if tls.client_auth_required { usize::MAX } else { 2 })),
         );

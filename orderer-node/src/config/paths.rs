@@ -1,4 +1,4 @@
-//! Settles the paths whose meaning depends on what exists.
+//! Resolves relative paths in the settings, which may start at the settings file's folder or at the working directory.
 
 use std::path::Path;
 
@@ -10,7 +10,8 @@ use super::keys::{KEY_STORE, SNAP_DIR, WAL_DIR};
 use super::notice::Notice;
 use super::settings::{Settings, Written};
 
-/// Rewrites the paths in the settings whose meaning depends on which files exist.
+/// Rewrites the paths in the settings whose meaning depends on which files exist, and drops a keystore folder that does
+/// not exist.
 pub(super) fn locate(settings: &mut Settings, working_dir: &Path, notices: &mut Vec<Notice>) {
     let keys: Vec<&'static str> = settings.values.keys().copied().collect();
     for key in keys {
@@ -26,8 +27,8 @@ pub(super) fn locate(settings: &mut Settings, working_dir: &Path, notices: &mut 
         };
         settings.values.entry(key).and_modify(|setting| setting.written = written);
     }
-    // Fabric's orderer ignores this key, so a settings file that worked with Fabric may name a folder that does not
-    // exist.
+    // Fabric's orderer ignores `FileKeyStore.KeyStore`, so a settings file that worked with Fabric may name a folder
+    // there that does not exist.
     if let Some(folder) = settings.file(KEY_STORE).ok().flatten().filter(|folder| !folder.exists()) {
         let text = format!(
             "{}: {KEY_STORE} names {}, which does not exist: keystore/ of the local MSP is used, as in Fabric",

@@ -54,7 +54,7 @@ pub(super) fn resolve(settings: &Settings, environment: &Environment, notices: &
         msp: msp(settings)?,
         data_dir,
         journal_dir: settings.file(JOURNAL_DIR)?,
-        // These folders depend on what is on the disk, so `load` fills them in.
+        // `fabric_folders` depends on what is on the disk, so `load` fills it in later.
         fabric_folders: FabricFolders::default(),
         channels: settings.files("BFT.Channels")?,
         durability: settings.choice("BFT.Durability", &durabilities)?.unwrap_or(Durability::Full),
@@ -139,8 +139,8 @@ fn refuse_system_channel(settings: &Settings) -> Resolving<()> {
     }
 }
 
-/// Warns if a literal value has quotes or white space around it, such as a tool may pass on. As in Fabric, they count
-/// as part of the value.
+/// Warns if a value that is taken literally, such as a PIN or a path, has quotes or white space around it. Deployment
+/// tools may pass those on. As in Fabric, they count as part of the value.
 fn stray_characters(settings: &Settings, key: &str) -> Option<Notice> {
     settings.text(key).ok()?.filter(|text| value::unquoted(text) != *text)?;
     let origin = settings.origin(key);
@@ -221,8 +221,8 @@ fn statsd(settings: &Settings) -> Resolving<Statsd> {
 
 fn participation(settings: &Settings, notices: &mut Vec<Notice>) -> Resolving<Participation> {
     let default = Participation::default();
-    // The sample file of Fabric v2.5 sets this key to false. Without a system channel, the API is the only way to join
-    // a channel, so Fabric v3 overrides the value.
+    // The sample file of Fabric v2.5 sets `ChannelParticipation.Enabled` to false. Without a system channel, that API
+    // is the only way to join a channel, so we override the value as Fabric v3 does.
     if !settings.flag("ChannelParticipation.Enabled", true)? {
         notices.push(Notice::warning(
             "ChannelParticipation.Enabled is false, and is taken as true, as in Fabric v3; to close the API, leave \
@@ -280,5 +280,5 @@ fn throttling(settings: &Settings) -> Resolving<Throttling> {
 const DEFAULT_HOST: &str = "127.0.0.1";
 const DEFAULT_PORT: u16 = 7050;
 pub(super) const DEFAULT_LEDGER: &str = "/var/hyperledger/production/orderer";
-/// The sizes of messages are signed 32-bit numbers in Fabric.
+/// The highest value of `General.MaxRecvMsgSize` and `MaxSendMsgSize`, which are signed 32-bit numbers in Fabric.
 const MESSAGE_BYTES_MAX: u32 = i32::MAX as u32;

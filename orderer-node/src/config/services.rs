@@ -44,16 +44,16 @@ pub struct Statsd {
 /// The transport of statsd.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StatsdNetwork {
-    /// One datagram per report.
+    /// UDP datagrams.
     Udp,
-    /// One connection.
+    /// One TCP connection, which is kept open.
     Tcp,
 }
 
 /// The channel participation API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Participation {
-    /// Bytes in the body of one request.
+    /// The most bytes in the body of one request.
     pub max_request_body_size: usize,
 }
 
@@ -69,9 +69,9 @@ const ADMIN_BODY_BYTES_MAX: usize = 1 << 20;
 /// Bounds of the gRPC listener (fabric-channel/CONTRACT.md#transport).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct GrpcLimits {
-    /// Bytes in one message from a client.
+    /// The most bytes in one message from a client.
     pub max_recv_message_size: usize,
-    /// Bytes in one message to a client.
+    /// The most bytes in one message to a client.
     pub max_send_message_size: usize,
     /// Time in which a connection must have finished its handshake.
     pub connection_timeout: Duration,
@@ -93,7 +93,7 @@ impl Default for GrpcLimits {
     }
 }
 
-/// Pings of HTTP/2.
+/// When the gRPC server pings idle HTTP/2 connections, and how long it waits for the answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Keepalive {
     /// Idle time after which the server pings the client.
@@ -111,7 +111,7 @@ impl Default for Keepalive {
 /// Bounds on how fast authenticated clients may send envelopes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Throttling {
-    /// Envelopes per second of all clients together; 0 is no bound.
+    /// The most envelopes per second from all clients together. 0 means no limit.
     pub rate: u32,
     /// Idle time after which a client no longer has a share of the rate.
     pub inactivity_timeout: Duration,
@@ -135,7 +135,7 @@ pub struct CertificateFiles {
     pub key: PathBuf,
 }
 
-/// TLS of the listener for clients (fabric-channel/CONTRACT.md#transport).
+/// The TLS settings of one listener (fabric-channel/CONTRACT.md#transport).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TlsFiles {
     /// The server's certificate and key.

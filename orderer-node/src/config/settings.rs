@@ -57,7 +57,7 @@ type Reading<T> = Result<T, ConfigError>;
 
 impl Settings {
     fn setting(&self, key: &str) -> Option<&Setting> {
-        // A misspelt key in our own code panics at every start, so any test finds it.
+        // Catch a misspelt key in our own code. It panics at every start, so any test finds it.
         assert!(keys::is_read(key), "{key} is not in the table of keys");
         self.values.get(key)
     }
@@ -71,7 +71,7 @@ impl Settings {
         self.setting(key).map_or_else(|| SettingSource::File(self.path.clone()), |setting| setting.origin.clone())
     }
 
-    /// An error about a key, at the place where it was written.
+    /// Builds an error about a key, which names the line or variable in which the key was written.
     pub(super) fn wrong(&self, key: &str, why: impl Into<String>) -> ConfigError {
         ConfigError::Value { origin: self.origin(key), key: key.to_owned(), why: why.into() }
     }
@@ -89,7 +89,7 @@ impl Settings {
         Ok(self.text(key)?.map(value::unquoted).filter(|word| !word.is_empty()))
     }
 
-    /// Reads a word with a parser whose error says what was expected.
+    /// Parses a key's value, without surrounding quotes. The error of `parse` must say what was expected.
     pub(super) fn parsed<T, E: ToString>(&self, key: &str, parse: impl Fn(&str) -> Result<T, E>) -> Reading<Option<T>> {
         let explain = |text: &str, why: E| self.wrong(key, format!("= {text:?} {}", why.to_string()));
         self.word(key)?.map(|text| parse(text).map_err(|why| explain(text, why))).transpose()
@@ -108,7 +108,7 @@ impl Settings {
         self.parsed(key, value::boolean)
     }
 
-    /// A duration. Zero means the default, as it does in Fabric.
+    /// Reads a duration. Zero means the default, as it does in Fabric.
     pub(super) fn duration(&self, key: &str, default: Duration) -> Reading<Duration> {
         Ok(self.written_duration(key)?.unwrap_or(default))
     }
@@ -117,7 +117,7 @@ impl Settings {
         Ok(self.parsed(key, value::duration)?.filter(|duration| !duration.is_zero()))
     }
 
-    /// A timeout that zero or a negative duration switches off.
+    /// Reads a timeout. `None` if it is unset, zero or negative, which switches it off.
     pub(super) fn timeout(&self, key: &str) -> Reading<Option<Duration>> {
         let timeout = self.parsed(key, |text| match text.strip_prefix('-') {
             Some("1") => Ok(Duration::ZERO),
@@ -127,7 +127,7 @@ impl Settings {
         Ok(timeout.filter(|timeout| !timeout.is_zero()))
     }
 
-    /// A limit that 0 or -1 switches off.
+    /// Reads a limit. `None` if it is unset, 0 or -1, which switches it off.
     pub(super) fn limit(&self, key: &str) -> Reading<Option<NonZeroU32>> {
         let limit = self.parsed(key, |text| match text {
             "-1" => Ok(0),
@@ -137,7 +137,7 @@ impl Settings {
         Ok(limit.and_then(NonZeroU32::new))
     }
 
-    /// A number of bytes up to `max`. Zero means the default, as it does in Fabric.
+    /// Reads a size in bytes, up to `max`. Zero means the default, as it does in Fabric.
     pub(super) fn bytes(&self, key: &str, default: usize, max: u32) -> Reading<usize> {
         let bytes = self.parsed(key, value::bytes)?.filter(|&bytes| bytes != 0);
         match bytes.map(u32::try_from) {
@@ -148,7 +148,7 @@ impl Settings {
     }
 
     pub(super) fn number<N: TryFrom<u64>>(&self, key: &str) -> Reading<Option<N>> {
-        // Fabric does not read the `BFT` section, so a leading zero there does not mean octal.
+        // In Fabric's keys a leading zero means octal, as in Go. In our own section `BFT` it does not.
         let is_ours = key.starts_with("BFT.");
         self.parsed(key, |text| value::number(if is_ours { value::unpadded(text) } else { text }))
     }
@@ -160,7 +160,7 @@ impl Settings {
         })
     }
 
-    /// A host and a port in one value.
+    /// Reads a value of the form `host:port`.
     pub(super) fn address(&self, key: &str) -> Reading<Option<ListenAddress>> {
         self.parsed(key, str::parse::<ListenAddress>)
     }
@@ -183,7 +183,7 @@ impl Settings {
         Ok(self.items(key).iter().map(|item| self.beside(item)).collect())
     }
 
-    /// A list of consenter ids.
+    /// Reads a list of consenter ids.
     pub(super) fn numbers(&self, key: &str) -> Reading<Vec<u32>> {
         let wrong = |item: &str| self.wrong(key, format!("= {item:?} is not the number of a consenter"));
         let items = self.items(key);
@@ -211,11 +211,12 @@ impl Settings {
 
     /// Resolves `path` against the folder of the settings file.
     pub(super) fn beside(&self, path: &str) -> PathBuf {
-        // An absolute path replaces the folder when joined.
+        // If `path` is absolute, `join` returns it unchanged.
         self.path.parent().map_or_else(|| PathBuf::from(path), |folder| folder.join(path))
     }
 
-    /// The meaning that `words` gives to a key's value, ignoring case.
+    /// Reads a key whose value must be one of `words`, ignoring case, and returns the value that is paired with that
+    /// word.
     pub(super) fn choice<T: Copy>(&self, key: &str, words: &[(&str, T)]) -> Reading<Option<T>> {
         let expected = || words.iter().map(|(word, _)| *word).collect::<Vec<_>>().join(" or ");
         self.parsed(key, |text| {

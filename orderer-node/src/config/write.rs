@@ -44,7 +44,7 @@ impl SettingsFile {
         self
     }
 
-    /// Writes each shared setting that has a value into `BFT.Ordering`.
+    /// Writes into `BFT.Ordering` the settings that must be equal at all members of a group.
     pub fn set_shared(&mut self, shared: &WrittenSettings) -> &mut Self {
         let WrittenSettings { fault_model, delta, heavy, leaders, window, tentative } = shared;
         self.set("BFT.Ordering.FaultModel", fault_model)

@@ -13,14 +13,14 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::client::{Content, DeliverClient, Endpoint, EnvelopeFactory, Seek};
 
-/// What all nodes agree on.
+/// A summary of the chain that all nodes were found to agree on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Agreement {
-    /// Nodes asked.
+    /// How many nodes were compared.
     pub(super) nodes: usize,
-    /// Blocks since the start.
+    /// How many blocks were added during this run.
     pub(super) blocks: u64,
-    /// Envelopes in the blocks since the start.
+    /// How many envelopes the blocks of this run hold.
     pub(super) envelopes: u64,
 }
 
@@ -28,7 +28,7 @@ pub(super) struct Agreement {
 /// are new.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Stretch {
-    /// At least 1: the genesis block is always old.
+    /// The first block of this run. At least 1, because the genesis block always counts as old.
     pub(super) since: u64,
     pub(super) height: u64,
 }
@@ -37,7 +37,7 @@ pub(super) struct Stretch {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Reading {
     header_hashes: Vec<[u8; 32]>,
-    /// Envelopes in the new blocks.
+    /// How many envelopes the blocks of this run hold.
     envelopes: u64,
 }
 
@@ -92,7 +92,7 @@ async fn read(
     Ok(reading)
 }
 
-/// The next block of a range that the node already stores, so a timeout is an error.
+/// Reads the next block, and fails after a timeout. The node already stores the whole range, so it must not take long.
 async fn next(blocks: &mut DeliverClient) -> anyhow::Result<Option<Block>> {
     let next = tokio::time::timeout(BLOCK_TIMEOUT, blocks.next()).await;
     Ok(next.map_err(|_| anyhow::anyhow!("no block came within {} s", BLOCK_TIMEOUT.as_secs()))??)

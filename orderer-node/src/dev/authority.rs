@@ -41,7 +41,8 @@ pub(super) enum Purpose {
     },
 }
 
-/// The validity period. All certificates of one folder share it, so that none is valid before its issuer.
+/// The validity period of certificates. All certificates of one generated network share it, so that none is valid
+/// before its issuer.
 #[derive(Clone, Copy)]
 pub(super) struct Lifetime {
     from: SystemTime,
@@ -119,7 +120,7 @@ impl Authority {
     }
 }
 
-/// cryptogen's subject: the location, the distinguishing attribute, then the common name.
+/// Certificate parameters with a subject like cryptogen's: a location, the attribute `kind`, then the common name.
 fn subject(common_name: &str, kind: DnType, value: &str) -> CertificateParams {
     let mut params = CertificateParams::default();
     let name = &mut params.distinguished_name;

@@ -28,7 +28,7 @@ pub fn make(root: &Path, nodes: u16) -> anyhow::Result<()> {
     }
     let unfinished = root.with_extension("unfinished");
     if unfinished.exists() {
-        // An interrupted run left this folder behind. Its keys were never used.
+        // An interrupted run has left a half-written folder of keys. Its keys were never used, so delete it.
         fs::remove_dir_all(&unfinished).with_context(|| format!("cannot remove {}", unfinished.display()))?;
     }
     let lifetime = Lifetime::from_now();
@@ -62,7 +62,7 @@ pub fn enrol(root: &Path, unit: &'static str, count: usize) -> anyhow::Result<Ve
     (1..=count).map(issue).collect()
 }
 
-/// An organisation under construction.
+/// An organisation whose keys are being generated, with its two CAs.
 struct Organisation {
     folder: PathBuf,
     domain: &'static str,
@@ -127,7 +127,7 @@ impl Organisation {
         let tls = msp.join(format!("tlscacerts/tlsca.{}-cert.pem", self.domain));
         write(&tls, Mode::Public, self.tls.certificate_pem())?;
         write(&msp.join("config.yaml"), Mode::Public, &node_units(&certificate))?;
-        // With NodeOUs the folder stays empty, but Fabric's tools warn if it is missing.
+        // With NodeOUs, `admincerts` stays empty, but Fabric's tools warn if the folder is missing.
         create_folder(&msp.join("admincerts"))
     }
 }

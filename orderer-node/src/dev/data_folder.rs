@@ -90,7 +90,7 @@ impl DataFolder {
         &self.root
     }
 
-    /// The keys and genesis block that the first start generates in this folder.
+    /// Finds the network's keys and genesis blocks in this data folder. The first start generates them.
     ///
     /// # Errors
     /// The existing files contradict `options`, are incomplete, or cannot be read or written.
@@ -124,8 +124,8 @@ impl DataFolder {
         Ok(material)
     }
 
-    /// A genesis block and keys that were made elsewhere. The block is copied, so that a later start on other material
-    /// is noticed.
+    /// Uses a genesis block and keys that were made elsewhere. The block is copied into the data folder, so that a
+    /// later start with another block is refused.
     ///
     /// # Errors
     /// The folder belongs to another channel, or a file cannot be read or written.
@@ -193,8 +193,8 @@ impl DataFolder {
         std::env::temp_dir().join(format!("orderer-node-{}", hex::encode(&digest[..8])))
     }
 
-    /// Writes the genesis blocks of all channels. That of the first channel comes last, so its presence marks the set
-    /// as complete.
+    /// Writes the genesis blocks of all channels. The first channel's block is written last, so its presence shows that
+    /// all were written.
     fn make_genesis(&self, plan: &ChannelPlan, material: &mut Material) -> anyhow::Result<()> {
         for left_behind in material.further.drain(..) {
             fs::remove_file(&left_behind).with_context(|| format!("cannot remove {}", left_behind.display()))?;

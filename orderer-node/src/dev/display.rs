@@ -16,7 +16,7 @@ impl Display {
         Self { is_terminal: std::io::stdout().is_terminal(), is_line_open: false }
     }
 
-    /// Prints a permanent line.
+    /// Prints a line that the next status line does not overwrite.
     pub(super) fn say(&mut self, text: &str) {
         self.end_line();
         self.write(&format!("{text}\n"));

@@ -20,7 +20,7 @@ use super::frontends::FrontendPlan;
 use super::network::NodePlan;
 use crate::status::OrderingReport;
 
-/// All processes of a network. Dropping it kills those that run.
+/// The node and frontend processes of a `dev` network. Dropping it kills those that still run.
 pub(super) struct Fleet {
     members: Vec<Member>,
     frontends: Vec<Member>,
@@ -50,7 +50,7 @@ pub(super) struct Ended {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct ChannelStatus {
     pub(super) name: String,
-    /// Blocks that clients see.
+    /// The number of certified blocks, which are those that clients can see.
     pub(super) height: u64,
     pub(super) is_open: bool,
     /// The leader's index among the nodes.
@@ -262,8 +262,8 @@ impl Member {
     }
 }
 
-/// The command that starts a program with only this settings file. `ORDERER_*` variables are removed, because the
-/// shell's may be meant for a real node and name its data folder.
+/// The command that starts a node or frontend with only this settings file. `ORDERER_*` variables are removed, because
+/// those of the user's shell may be meant for a real node and name its data folder.
 fn start_command(program: &Path, config: &Path, log_spec: &str) -> Command {
     let mut command = Command::new(program);
     for (name, _) in std::env::vars_os().filter(|(name, _)| name.as_encoded_bytes().starts_with(b"ORDERER_")) {

@@ -19,7 +19,7 @@ pub(super) struct Follower {
     _task: AbortOnDropHandle<()>,
 }
 
-/// Shared between the task and its handle.
+/// What the task that follows the chain reports to its [`Follower`] handle.
 #[derive(Default)]
 struct Progress {
     envelopes: AtomicU64,
@@ -36,7 +36,7 @@ struct Following {
 }
 
 impl Follower {
-    /// Follows from block `next` on.
+    /// Starts a task that reads the chain from block number `next` on.
     pub(super) fn start(
         endpoints: Vec<Endpoint>,
         factory: EnvelopeFactory,

@@ -22,7 +22,7 @@ pub(super) struct FrontendPlan {
     msp_id: String,
     /// The folder with `msp` and `tls` of the node whose certificates the frontend uses.
     folder: PathBuf,
-    /// The frontend's emulated site for this run.
+    /// The site at which `--wan` places the frontend in this run.
     pub(super) placement: Placement,
 }
 

@@ -62,7 +62,8 @@ impl ChannelPlan {
         let mut profile = channel_profile(crypto, self.channel.clone(), &ids, |id| self.port(id))?;
         profile.batch_size.max_message_count = self.message_count_max;
         profile.batch_timeout = self.batch_timeout;
-        // The shorter of this interval and the batch timeout cuts a block, so both get the same value.
+        // A block is cut after the shorter of `request_batch_max_interval` and the batch timeout, so both get the same
+        // value.
         profile.options.request_batch_max_interval = self.batch_timeout;
         let created = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let mut nonce = [0; 24];
@@ -127,7 +128,7 @@ fn consenter(id: u16, port: u16, organisation: &Path) -> anyhow::Result<Consente
     })
 }
 
-/// What configtxgen takes from the MSP folder of an organisation.
+/// Reads the certificates that configtxgen would take from the MSP folder of an organisation.
 fn material(organisation: &Path, domain: &str, msp_id: &str) -> anyhow::Result<MspMaterial> {
     let msp = organisation.join("msp");
     let root = read(&msp.join(format!("cacerts/ca.{domain}-cert.pem")))?;
@@ -146,7 +147,7 @@ fn read(path: &Path) -> anyhow::Result<Bytes> {
 }
 
 const HOST: &str = "127.0.0.1";
-/// This and the next three limits are the values of Fabric's sample configuration.
+/// This constant and the next three have the values of Fabric's sample `configtx.yaml`.
 const MESSAGE_COUNT_MAX: u32 = 500;
 const BATCH_TIMEOUT: Duration = Duration::from_secs(2);
 const ENVELOPE_BYTES_MAX: u32 = 10 * 1024 * 1024;

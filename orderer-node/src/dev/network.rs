@@ -37,7 +37,7 @@ pub(super) struct NodePlan {
     pub(super) msp_id: String,
     /// The folder that contains the node's `msp` and `tls`.
     pub(super) folder: PathBuf,
-    /// The node's emulated site for this run.
+    /// The site at which `--wan` places the node in this run.
     pub(super) placement: Placement,
 }
 

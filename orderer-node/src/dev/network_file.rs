@@ -24,7 +24,8 @@ pub struct NetworkFile {
     pub crypto: PathBuf,
     /// The process that started the nodes.
     pub pid: u32,
-    /// The settings of the ordering group; [`GroupSettings::plain`] if an older version wrote the file without them.
+    /// The settings that all members of the ordering group share. [`GroupSettings::plain`] if an older release wrote
+    /// the file without them.
     #[serde(default = "GroupSettings::plain")]
     pub ordering: GroupSettings,
     /// The nodes, sorted by consenter id.
@@ -58,7 +59,7 @@ pub struct FrontendEntry {
     pub tls_ca: PathBuf,
     pub config: PathBuf,
     pub log: PathBuf,
-    /// The frontend's emulated site, with `--wan`.
+    /// The site at which `dev --wan` has placed the frontend, to emulate wide-area delays.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub site: Option<String>,
 }
@@ -83,7 +84,7 @@ pub struct NodeEntry {
     pub log: PathBuf,
     /// The folder of the node's journal and ledgers.
     pub data_dir: PathBuf,
-    /// The node's emulated site, with `--wan`.
+    /// The site at which `dev --wan` has placed the node, to emulate wide-area delays.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub site: Option<String>,
 }
@@ -132,7 +133,7 @@ impl<'a> From<&'a FrontendEntry> for ProcessEntry<'a> {
 }
 
 impl NetworkFile {
-    /// Reads the file.
+    /// Reads a `network.json`.
     pub fn read(path: &Path) -> anyhow::Result<Self> {
         let text = replica_host::files::read_text(path).map_err(|error| anyhow::anyhow!("cannot read {error}"))?;
         serde_json::from_str(&text).with_context(|| format!("{} does not describe a network", path.display()))
@@ -143,12 +144,12 @@ impl NetworkFile {
         self.nodes.iter().map(ProcessEntry::from).chain(self.frontends.iter().map(ProcessEntry::from))
     }
 
-    /// Where a load is sent: the standalone frontends if there are any, otherwise the nodes.
+    /// The processes to which a load is sent: the standalone frontends if there are any, otherwise the nodes.
     pub fn entry_points(&self) -> impl Iterator<Item = ProcessEntry<'_>> {
         self.processes().skip(if self.frontends.is_empty() { 0 } else { self.nodes.len() })
     }
 
-    /// Signs for a channel as the network's client.
+    /// A factory that signs envelopes for `channel` with the network's client identity.
     ///
     /// # Errors
     /// The name is no channel id, or the client's keys cannot be used.

@@ -53,7 +53,7 @@ pub(super) fn common_settings(
     file
 }
 
-/// Writes the file, after checking that a process can read it.
+/// Writes a settings file, after checking that its text parses.
 pub(super) fn write_checked(path: &Path, file: &SettingsFile) -> anyhow::Result<()> {
     let text = format!("{HEADER}{}", file.text()?);
     config::parse(&text, path, &Environment::default())?;

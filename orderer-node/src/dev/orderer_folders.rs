@@ -12,7 +12,7 @@ use fabric_channel::{Certificate, Consenter};
 use frontend_shim::identity::local_msp::LocalMsp;
 use replica_host::tls::identity::TlsIdentity;
 
-/// The orderer folders of a crypto folder.
+/// The folders `ordererOrganizations/*/orderers/*` of a folder in cryptogen's layout.
 pub(super) struct OrdererFolders {
     searched: PathBuf,
     found: Vec<OrdererFolder>,
@@ -25,7 +25,7 @@ struct OrdererFolder {
     server_tls: anyhow::Result<Certificate>,
 }
 
-/// Which certificate tells consenters apart.
+/// Which of a consenter's certificates is used to find its folder: the identity on type BFT, else that for TLS.
 #[derive(Clone, Copy)]
 enum Mark {
     Identity,

@@ -1,4 +1,4 @@
-//! The result of placing a process at an emulated site.
+//! Where `dev --wan` has placed a process, to emulate wide-area delays.
 
 use std::collections::BTreeMap;
 
@@ -7,6 +7,6 @@ use std::collections::BTreeMap;
 pub(super) struct Placement {
     /// The name of the process's site.
     pub(super) site: Option<String>,
-    /// The relay to dial instead of a node's `host:port`.
+    /// For a node's `host:port`, the address of the delaying proxy to dial instead.
     pub(super) addresses: BTreeMap<String, String>,
 }

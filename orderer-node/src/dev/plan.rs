@@ -47,7 +47,7 @@ pub enum VerificationOption {
 }
 
 impl ChannelOptions {
-    /// The channel to make.
+    /// The parameters of the channel to create, with defaults for the options that were omitted.
     ///
     /// # Errors
     /// The options do not fit together.
@@ -69,7 +69,8 @@ impl ChannelOptions {
         Ok(plan)
     }
 
-    /// Checks the options against the existing channel, which is the first of `channels`.
+    /// Checks that the options do not contradict a network that already exists. `config` is its first channel, and
+    /// `channels` the number of its channels.
     ///
     /// # Errors
     /// Names the first option that differs.

@@ -1,4 +1,4 @@
-//! The course of a `dev` run, from the opening of the channels to the final checks.
+//! The steps of a `dev` run, from waiting for the channels to open to the final checks.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,14 +18,14 @@ use super::network_file::{NetworkFile, NodeEntry, ProcessEntry};
 use super::plan::VerificationOption;
 use crate::client::{Endpoint, EnvelopeFactory, Latencies, LatencyRecorder, LoadCounts, LoadPlan, OpenLoop};
 
-/// What the command line says about a scenario.
+/// The command-line options that concern the load and the duration of a `dev` run.
 pub(super) struct ScenarioOptions {
     pub(super) verification: VerificationOption,
     pub(super) rate_per_s: Option<u32>,
     pub(super) duration: Option<Duration>,
 }
 
-/// One run on a started network.
+/// One `dev` run on a network whose processes have been started.
 pub(super) struct Scenario<'a> {
     description: &'a NetworkFile,
     config: &'a ChannelConfig,
@@ -39,7 +39,7 @@ pub(super) struct Scenario<'a> {
     duration: Option<Duration>,
 }
 
-/// The client tasks that run beside the nodes.
+/// The client tasks of a run: the load, and the reader of the chain that measures latencies.
 struct InFlight {
     recorder: Arc<LatencyRecorder>,
     follower: Follower,
@@ -47,6 +47,8 @@ struct InFlight {
 }
 
 impl<'a> Scenario<'a> {
+    /// Prepares the client's identity and the endpoints of a run.
+    ///
     /// # Errors
     /// The client's keys or an authority's certificate cannot be used.
     pub(super) fn new(
@@ -165,7 +167,7 @@ impl<'a> Scenario<'a> {
         line
     }
 
-    /// How many envelopes should have fallen due by the end.
+    /// How many envelopes the load should have scheduled by the end of the run: its rate times the duration.
     fn expected_due(&self) -> u64 {
         u64::from(self.rate_per_s.unwrap_or(0)) * self.duration.unwrap_or_default().as_secs()
     }
@@ -265,7 +267,7 @@ fn note_ended(fleet: &mut Fleet, display: &mut Display, failures: &mut Vec<Strin
     }
 }
 
-/// Describes the configuration of the nodes, in the terms of [`crate::config`].
+/// Describes the nodes' verification, durability and shared settings, in the terms of [`crate::config`].
 fn conditions(verification: VerificationOption, settings: &GroupSettings) -> String {
     let verification = match verification {
         VerificationOption::Full => "verification full: client signatures by the frontend and by every node",
@@ -282,7 +284,8 @@ fn describe_load(counts: &LoadCounts, conditions: &str) -> String {
     )
 }
 
-/// Lists lost, unanswered, repeated and refused envelopes. Skipped ones are no failure: the machine was too slow.
+/// Lists the failures of a load: lost, unanswered, repeated and refused envelopes. Envelopes that the load never sent
+/// are no failure, because they only mean that this machine was too slow.
 fn check_load(counts: &LoadCounts, recorder: &LatencyRecorder) -> Vec<String> {
     let unaccounted = recorder.unaccounted();
     let trouble = counts.trouble.as_deref().unwrap_or("no reason given");
@@ -316,7 +319,8 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 const QUIET_MIN: Duration = Duration::from_secs(1);
 const QUIET_POLL_INTERVAL: Duration = Duration::from_millis(100);
 const QUIET_TIMEOUT: Duration = Duration::from_secs(60);
-/// Multiplies the quiet period while envelopes are still in flight.
+/// While envelopes are still undelivered, the heights must stand still this many times longer before the final check
+/// begins.
 const OUTSTANDING_TIMEOUT_FACTOR: u32 = 5;
 
 #[cfg(test)]

@@ -33,14 +33,16 @@ use crate::fault::Fault;
 #[derive(Debug)]
 pub struct Application {
     ordering: Ordering,
-    /// The state's closed chains and closing votes as last reported to the observer. Kept to detect changes.
+    /// The state of the votes to close chains, as last reported to the embedded frontend. Closing a chain frees its
+    /// channel name for reuse. This copy is kept to detect changes.
     closings: Closings,
     ahead: Ahead,
     permissions: Permissions,
     channels: JoinedChannels,
     signing: mpsc::Sender<SigningJob>,
     cut_times: CutTimes,
-    /// Whether the group has only just ordered the batch being executed, so that the local clock tells its time.
+    /// Whether the group has only just ordered the batch being executed. Only then does the local clock show when its
+    /// blocks were ordered, and may be put into their signatures.
     is_timely: bool,
     /// Fetches blocks that the ledgers lack.
     catch_up: BlockCatchUp,
@@ -51,7 +53,8 @@ pub struct Application {
     observer: Observer,
     counts: ApplicationCounts,
     outputs: Vec<Output>,
-    /// A hand-over that was delivered but not yet passed to the replica.
+    /// An operator's request for a leader change that has been ordered, but not yet passed to the replica: the regency
+    /// to end, and the next leader.
     hand_over: Option<(Regency, ReplicaId)>,
 }
 
@@ -62,7 +65,7 @@ pub struct ApplicationCounts {
     pub decisions: u64,
     /// Requests in the executed decisions.
     pub requests: u64,
-    /// Requests left out because they were ordered before or their session had ended.
+    /// Requests that were not executed, because they had been ordered before or their frontend's session had ended.
     pub requests_skipped: u64,
     /// Blocks cut, over all channels.
     pub blocks: u64,
@@ -72,7 +75,7 @@ pub struct ApplicationCounts {
     pub duplicates: u64,
     /// Commands and envelopes that were left out of every block for a reason other than duplication.
     pub skipped: u64,
-    /// Blocks signed before their decision.
+    /// Blocks that were signed tentatively, one round before their decision.
     pub tentative: u64,
     /// Times that tentative execution was rolled back.
     pub retractions: u64,
@@ -116,7 +119,7 @@ impl Application {
         Ok(application)
     }
 
-    /// Makes the application report its decisions to `observer`.
+    /// Makes the application report its decisions to the embedded frontend, through `observer`.
     pub(crate) fn with_observer(self, observer: Observer) -> Self {
         observer.on_closings(&self.closings);
         Self { observer, ..self }
@@ -132,9 +135,9 @@ impl Application {
         self.is_timely = is_timely;
     }
 
-    /// Continues from another snapshot of this group, which may name blocks that the ledgers lack. These are fetched
-    /// from now on, and later blocks wait in the ledgers for them. A block that is being signed is either among the
-    /// missing ones or follows what is stored; both cases are handled.
+    /// Replaces the state by a snapshot from a state transfer. The snapshot may name blocks that the ledgers lack.
+    /// These are fetched in the background, and later blocks wait in the ledgers for them. A block that is still being
+    /// signed does no harm: it is either among the missing ones, or follows what is stored.
     ///
     /// # Errors
     /// The snapshot does not decode, or a ledger holds a different block than the snapshot records.
@@ -164,23 +167,25 @@ impl Application {
         Ok(())
     }
 
-    /// Whether the state has reached the chain that this node joined as `id`. A replay may first pass through earlier,
-    /// closed chains of the same name.
+    /// Whether the replicated state means by `id` the chain that this node has joined. A channel name can be used again
+    /// after its chain was closed, so a replay may first pass through earlier chains of that name.
     fn has_reached(&self, id: &ChannelId) -> bool {
         self.ordering.closings().base(id) >= self.channels.base(id)
     }
 
-    /// The joined channel `id`, unless the state still holds an earlier chain of that name.
+    /// The joined channel `id`, unless the replicated state is still at an earlier, closed chain of the same name.
     fn joined(&self, id: &ChannelId) -> Option<Arc<JoinedChannel>> {
         self.channels.get(id).filter(|_| self.has_reached(id))
     }
 
-    /// The part of a channel's chain that the group has ordered.
+    /// The range of a channel's blocks that this group has ordered. `None` if the group has not opened the chain that
+    /// this node has joined under that name.
     fn stretch(&self, id: &ChannelId) -> Option<Stretch> {
         self.ordering.stretch(id).filter(|_| self.has_reached(id))
     }
 
-    /// Brings one channel's ledger, configuration and flags up to date with the replicated state.
+    /// Brings one channel's ledger, configuration, and its `open` and `moved` flags up to date with the replicated
+    /// state.
     fn take_up_one(&self, id: &ChannelId, channel: &Arc<JoinedChannel>) -> Result<(), Fault> {
         let Some(stretch) = self.stretch(id) else { return Ok(()) };
         let tip = stretch.tip;
@@ -219,7 +224,7 @@ impl Application {
         Ok(())
     }
 
-    /// Checks that the block at which the group opened the channel belongs to this node's chain.
+    /// Checks that the block after which the group began to order the channel belongs to this node's chain.
     fn check_opening(&self, id: &ChannelId, channel: &JoinedChannel) -> Result<(), Fault> {
         let Some(opened) = self.stretch(id).map(|it| it.opened_at) else { return Ok(()) };
         if opened == channel.opened_at
@@ -230,9 +235,9 @@ impl Application {
         Err(Fault::OtherGenesis { channel: id.to_string() })
     }
 
-    /// Leaves a channel for which the group orders another chain than ours. An administrator joined a wrong genesis
-    /// block, the chain was taken over with blocks that no quorum knew, or the disk's content comes from elsewhere. The
-    /// rest of the group is not affected.
+    /// Stops taking part in a channel for which the group orders a different chain than this node stores. Possible
+    /// causes: an administrator joined a wrong genesis block, this node took over blocks from Fabric's orderer that no
+    /// quorum knew, or the disk's content comes from elsewhere. The group's other channels are not affected.
     fn leave_other_chain(&self, id: &ChannelId, channel: &JoinedChannel, fault: Fault) -> Result<(), Fault> {
         refuse_other_chain(id, channel, fault)?;
         self.leave(id);
@@ -246,13 +251,14 @@ impl Application {
         self.catch_up.forget(id);
     }
 
-    /// Executes a decision: the blocks it completes are in flight when this returns.
+    /// Executes a decision. When this returns, the blocks that it completes are queued for signing.
     ///
     /// # Errors
-    /// A block contradicts one that this node has stored, or the group goes on with a level or a command that is
-    /// unknown here.
+    /// A block contradicts one that this node has stored, or the decision needs a level or holds a command that this
+    /// release does not know.
     pub async fn deliver(&mut self, decision: Decision) -> Result<(), Fault> {
-        // Discard any hand-over that was replayed from the journal, since the replica never collects those.
+        // Discard a requested leader change that is still pending. It was replayed from the journal, and the replica
+        // never collects those.
         self.hand_over = None;
         self.counts.decisions += 1;
         self.counts.requests += decision.requests.len() as u64;
@@ -284,14 +290,14 @@ impl Application {
                     }
                     self.timers.open(self.clock.now(), channel, number, timeout);
                 }
-                // Every member leads some regency, so any member can order a hand-over. Such a command must not
-                // displace that of the current leader.
+                // Any member can order a hand-over (a requested leader change), since each leads some regency. One for
+                // another regency than the current one must not displace the current leader's.
                 Output::HandOver { regency, .. } if self.hand_over.is_some() && decision.epoch != regency.into() => {}
                 Output::HandOver { regency, to } => self.hand_over = Some((regency, to)),
                 Output::LevelRaised(level) => self.on_raised(level),
                 Output::LevelUnknown(level) => return Err(Fault::Level(level)),
-                // In the first release, a group's only member could order its own oversized genesis block. Every
-                // release skips such a command, so it is no fault.
+                // A malformed command stops the node, except for an oversized genesis block. In release 0.1.0, a
+                // group's only member could order such a block, and every release skips it.
                 Output::Skipped { reason: SkipReason::Malformed(error), .. }
                     if !matches!(error, CommandError::GenesisTooLong { .. }) =>
                 {
@@ -303,8 +309,8 @@ impl Application {
         Ok(())
     }
 
-    /// Executes a batch speculatively, on separate state. When this returns, the blocks that it completes are on their
-    /// way to frontends, for channels whose peers require a quorum's signatures.
+    /// Executes an undecided batch speculatively, on separate state, and queues the blocks that it completes for
+    /// signing and pushing to frontends. Only channels whose peers require a quorum's signatures get such blocks.
     ///
     /// # Errors
     /// The signing task has ended.
@@ -330,13 +336,14 @@ impl Application {
         self.channels.list().values().for_each(|channel| channel.served.tentative().retract());
     }
 
-    /// Takes the delivered hand-over command, if any, as an event for the replica.
+    /// Takes the operator's request for a leader change that the last decision held, if any, as an event for the
+    /// replica.
     pub fn take_hand_over(&mut self) -> Option<Event> {
         let (regency, to) = self.hand_over.take()?;
         Some(Event::HandOver { regency, to })
     }
 
-    /// The state, to be restored by [`Ordering::restore`].
+    /// The encoded replicated state, which [`Ordering::restore`] reads.
     #[must_use]
     pub fn snapshot(&self) -> Bytes {
         self.ordering.snapshot()
@@ -357,14 +364,14 @@ impl Application {
         open.map(|(channel, tip)| (Arc::clone(channel), tip.number + 1)).collect()
     }
 
-    /// Tells the metrics that the present state is that of a checkpoint.
+    /// Records for each channel's metrics that a checkpoint covers its blocks so far.
     pub(crate) fn note_checkpoint(&self) {
         for (channel, height) in self.ledgers() {
             channel.on_checkpoint(height - 1);
         }
     }
 
-    /// When the next local timer of an open cut fires.
+    /// When the next batch timeout expires, of the blocks that hold envelopes and are not cut yet.
     #[must_use]
     pub fn next_timer(&self) -> Option<Instant> {
         self.timers.next().map(|at| self.clock.instant(at))
@@ -375,7 +382,8 @@ impl Application {
         self.timers.take_expired(self.clock.now(), &self.ordering)
     }
 
-    /// The commands that vote to open the joined channels that are not open yet.
+    /// This node's votes to open the channels that it has joined and that the group has not opened yet. A channel opens
+    /// once a quorum has voted for the same block.
     #[must_use]
     pub fn to_open(&self) -> Vec<Command> {
         let channels = self.channels.list();
@@ -415,8 +423,8 @@ impl Application {
         Ok(())
     }
 
-    /// Handles a member's vote on closing a chain. If this node still has a closed chain joined, the node has lost its
-    /// disk since its own vote, and leaves that chain.
+    /// Handles a change in the votes to close chains, which free a channel's name for reuse. If this node still has a
+    /// chain joined that has just been closed, it has lost its disk since its own vote, and it leaves that chain.
     fn on_closings(&mut self) -> Result<(), Fault> {
         let before = std::mem::replace(&mut self.closings, self.ordering.closings().clone());
         self.in_force.set(self.ordering.rules());
@@ -456,14 +464,16 @@ impl Application {
     async fn on_block(&mut self, block: CutBlock, epoch: Epoch) -> Result<(), Fault> {
         self.counts.blocks += 1;
         self.counts.envelopes += block.data.len() as u64;
-        // The rules record whether a chain has any blocks, so publish them again after its first block.
+        // The published rules include whether the group has made any block of a chain, so publish them to the
+        // validators again after the first block.
         if self.ordering.stretch(&block.channel).is_some_and(|it| it.opened_at.number + 1 == block.header.number) {
             self.in_force.set(self.ordering.rules());
         }
         let Some(channel) = self.joined(&block.channel) else { return Ok(()) };
         channel.served.note_cut(block.header.number + 1);
         if block.header.number < channel.ledger.height() {
-            // A pruned or lost block is compared through the previous-block hash of the next stored block.
+            // Compare the replayed block with the stored one. If that is pruned or lost, the previous-block hash in the
+            // next stored block stands in for it.
             if channel.ledger.header_hash(block.header.number)?.is_some_and(|hash| hash != block.header.hash()) {
                 let fault = Fault::Diverged { channel: block.channel.to_string(), number: block.header.number };
                 return self.leave_other_chain(&block.channel, &channel, fault);
@@ -474,8 +484,8 @@ impl Application {
         self.sign(SigningJob { block, channel, finality: Finality::Decided }).await
     }
 
-    /// Queues a block for signing. A late block gets no clock reading, because a faulty member could use the reading to
-    /// shift the block's time.
+    /// Queues a block for signing. Its signature carries this node's clock reading only if the block was cut right
+    /// after the group ordered it. A faulty member could use a late reading to shift the block's time.
     async fn sign(&mut self, job: SigningJob) -> Result<(), Fault> {
         if self.is_timely {
             self.cut_times.note(&job.block);
@@ -489,7 +499,7 @@ impl Application {
     fn on_skipped(&mut self, channel: Option<&ChannelId>, reason: &SkipReason) {
         let count = match reason {
             SkipReason::Duplicate => &mut self.counts.duplicates,
-            // Votes that arrive after the last one needed are normal.
+            // A vote to cut a block or to open a channel that is already cut or open is normal, so it is not counted.
             SkipReason::NotOpenCut(_) | SkipReason::ChannelOpen => return,
             _ => &mut self.counts.skipped,
         };
@@ -501,8 +511,8 @@ impl Application {
     }
 }
 
-/// If the signing queue blocks for longer than this, the remaining blocks of the batch count as late and get no clock
-/// reading.
+/// If the signing queue blocks for longer than this, the signatures of the batch's remaining blocks carry no clock
+/// reading, because it would be too late.
 const SIGNING_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// Marks a channel as refused, because this node's ledger and the group have different chains. A fault that concerns

@@ -12,17 +12,19 @@ pub(super) fn start(execution: &Execution<'_>) -> impl Future<Output = Vec<[u8; 
     let sizes = Vec::from_iter(execution.unhashed().map(|data| data.iter().map(Bytes::len).sum()));
     let mut blocks = execution.unhashed();
     let start = |(at, count)| {
-        // The executor waits about as long as one part takes, so the first part counts as the executor's time.
+        // The blocks are split into parts that are hashed in parallel. The executor waits about as long as one part
+        // takes, so the first part's processor time is booked to the executor's stage.
         let stage = if at == 0 { Stage::Cut } else { Stage::SignBlock };
         let part = Vec::from_iter(blocks.by_ref().take(count).map(<[Bytes]>::to_vec));
         spawn_blocking(move || stage.within(|| Vec::from_iter(part.into_iter().map(data_hash))))
     };
     let jobs = Vec::from_iter(parts(&sizes, *PROCESSORS).into_iter().enumerate().map(start));
-    // If a thread panics, yield no hashes. The execution then computes them itself.
+    // If a hashing thread panics, yield no hashes. `Execution::finish` then computes them itself.
     async move { futures::future::try_join_all(jobs).await.unwrap_or_default().concat() }
 }
 
-/// How many blocks of these sizes each thread gets, in order. Empty if the caller should hash them all.
+/// Splits blocks of these sizes among hashing threads. Returns how many consecutive blocks each thread gets, or nothing
+/// if the caller should hash them all itself.
 fn parts(sizes: &[usize], processors: usize) -> Vec<usize> {
     let total: usize = sizes.iter().sum();
     let threads = (total / PART_BYTES_MIN).min(processors).min(sizes.len()).max(1);
@@ -41,10 +43,10 @@ fn parts(sizes: &[usize], processors: usize) -> Vec<usize> {
 static PROCESSORS: std::sync::LazyLock<usize> =
     std::sync::LazyLock::new(|| std::thread::available_parallelism().map_or(1, usize::from));
 
-/// Below this size, hashing is faster than waking another thread.
+/// The least data that is worth a hashing thread. Less is hashed faster than another thread wakes up.
 const PART_BYTES_MIN: usize = 96 << 10;
 
-/// Hashing more than this in the calling task would hold up the other tasks of the runtime thread.
+/// The most data that the calling task hashes itself. More would hold up the other tasks of its runtime thread.
 const IN_TASK_BYTES_MAX: usize = 512 << 10;
 
 #[cfg(test)]

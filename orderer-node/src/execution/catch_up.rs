@@ -61,9 +61,9 @@ pub struct CatchUpSetup {
     pub group: Arc<OrderingGroup>,
     /// The nodes to fetch from; see [`BlockSource::of_group`].
     pub sources: Vec<BlockSource>,
-    /// Signs the fetched blocks as this node.
+    /// Adds this node's signature to the fetched blocks.
     pub signer: BlockSigner,
-    /// Verifies the fetched blocks.
+    /// The thread pool in which fetched blocks are verified.
     pub verify: WorkPool,
     pub faults: Faults,
     /// Timeouts and back-off times.
@@ -90,18 +90,18 @@ struct Running {
     stop: CancellationToken,
 }
 
-/// What has been fetched, and what is still missing.
+/// Counts of the blocks that were fetched from other nodes, and the blocks that are still missing.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct CatchUpReport {
     /// Blocks fetched and stored since the node started.
     pub blocks: u64,
-    /// The fetched blocks that came with a certificate.
+    /// How many of the fetched blocks came with a certificate, that is, with enough signatures for peers.
     pub certified: u64,
-    /// How often another source had to be asked.
+    /// How often a fetch failed and had to be tried again, usually at another node.
     pub retries: u64,
     /// The channels that still lack blocks.
     pub channels: Vec<ChannelReport>,
-    /// The sources, with their misbehaviour counts.
+    /// The nodes that blocks are fetched from, with counts of their misbehaviour.
     pub sources: Vec<NodeCounters>,
 }
 
@@ -128,15 +128,16 @@ impl BlockCatchUp {
     }
 
     /// Makes the ledger of a channel hold every block up to `tip`, the block that this node's state continues from.
-    /// `span` is `(taken_up_at, tip)`, and blocks up to `taken_up_at` were made before the group took the channel over.
-    /// Returns whether blocks are missing. They are then fetched in the background, and [`Ledger::watch`] shows the
-    /// progress.
+    /// `span` is `(taken_up_at, tip)`. The blocks up to `taken_up_at` were made before this group began to order the
+    /// channel. Returns whether blocks are missing. They are then fetched in the background, and [`Ledger::watch`]
+    /// shows the progress.
     ///
-    /// Call this before the ledger is given the first block after `tip`: from this call on, such blocks wait in the
-    /// ledger's backlog. It may be called again with a later tip, even during a fetch. Needs a tokio runtime.
+    /// Call this before the ledger is given the first block after `tip`: from this call on, the ledger holds such
+    /// blocks back until the gap is filled. It may be called again with a later tip, even during a fetch. Needs a tokio
+    /// runtime.
     ///
     /// # Errors
-    /// The ledger holds, or is known to lead to, another block than `tip`; or it does not even hold the genesis block.
+    /// The ledger's chain contradicts `tip`, or the ledger does not even hold the genesis block.
     pub fn start(
         &self,
         channel: &ChannelId,
@@ -147,8 +148,8 @@ impl BlockCatchUp {
         self.start_or_refuse(channel, ledger, style, span, Err)
     }
 
-    /// Like [`Self::start`], but a fault during the fetch goes to `refuse` first, which may give up just this channel
-    /// and let the node continue.
+    /// Like [`Self::start`], but a fault during the fetch is first passed to `refuse`. That may give up only this
+    /// channel and return `Ok`, so that the node continues.
     pub fn start_or_refuse(
         &self,
         channel: &ChannelId,
@@ -174,8 +175,9 @@ impl BlockCatchUp {
         Ok(true)
     }
 
-    /// Whether the channel's missing blocks seem to be unavailable: since the last progress every source has failed,
-    /// and at least one has said that it lacks them. A lone consenter has no source, and so is starved at once.
+    /// Whether the channel's missing blocks seem to be unavailable: since the last progress every other member has
+    /// failed to supply them, and at least one has said that it lacks them. Always true during a fetch if the group has
+    /// no other member.
     pub(crate) fn is_starved(&self, channel: &ChannelId) -> bool {
         let running = self.running.lock().unwrap_or_else(PoisonError::into_inner);
         running
@@ -183,14 +185,16 @@ impl BlockCatchUp {
             .is_some_and(|running| self.shared.sources.is_empty() || running.is_starved.load(Ordering::Relaxed))
     }
 
-    /// Whether every source has failed to supply the channel's missing blocks, and one of them has been refusing for
-    /// long. A refusal does not show that the source lacks the blocks, so it is no ground for a fast-forward.
+    /// Whether every other member has failed to supply the channel's missing blocks, and one has long refused this
+    /// node's requests. A refusal does not show that the blocks are pruned, so it is no reason to skip them and
+    /// continue the ledger at a later block.
     pub(crate) fn is_refused(&self, channel: &ChannelId) -> bool {
         let running = self.running.lock().unwrap_or_else(PoisonError::into_inner);
         running.get(channel).is_some_and(|running| running.is_refused.load(Ordering::Relaxed))
     }
 
-    /// The last block that was made before the group took the channel over. `None` unless its blocks are being fetched.
+    /// The last block that was made before this group began to order the channel. `None` unless the channel's blocks
+    /// are being fetched.
     pub(crate) fn taken_up_at(&self, channel: &ChannelId) -> Option<u64> {
         self.running.lock().unwrap_or_else(PoisonError::into_inner).get(channel).map(|running| running.taken_up_at)
     }
@@ -203,7 +207,7 @@ impl BlockCatchUp {
         }
     }
 
-    /// What has been fetched, and what is still missing.
+    /// Counts of the blocks that were fetched, and the blocks that are still missing.
     #[must_use]
     pub fn report(&self) -> CatchUpReport {
         let load = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
@@ -226,8 +230,8 @@ impl BlockCatchUp {
     }
 }
 
-/// Fetches until nothing is missing. The last check and the removal from `running` happen under one lock, so a new tip
-/// either extends this fetch or starts another.
+/// Fetches a channel's blocks until none is missing. The last check and the removal from `running` happen under one
+/// lock, so a concurrent `start` with a later tip either extends this fetch or begins a new one.
 async fn run(
     mut fetching: ChannelCatchUp,
     refuse: impl FnOnce(Fault) -> Result<(), Fault> + Send,

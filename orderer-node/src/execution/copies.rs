@@ -9,8 +9,9 @@ use frontend_shim::channels::known::Known;
 
 use crate::execution::joined::JoinedChannels;
 
-/// For each ordinary envelope of the body: its digest, if this process has already admitted the envelope under the
-/// configuration that the body names. `restored` holds the digests that the caller already has, in the same order.
+/// Finds the envelopes of a request body that need not be verified again. Returns one entry for each ordinary envelope:
+/// its digest, if this process has already verified it under the configuration that the body names. `restored` holds
+/// the digests that the caller already has, in the same order.
 pub(crate) fn find(
     body: &Bytes,
     restored: &[Option<EnvelopeDigest>],
@@ -29,8 +30,9 @@ pub(crate) fn find(
     admitted
 }
 
-/// Remembers the envelopes of a body that were not `admitted` before and that this node has just verified. The caller
-/// must read `rules` after the validation, because validation skips envelopes that name an earlier configuration.
+/// Caches the envelopes of a request body that this node has just verified, so that copies from clients need no
+/// verification. Envelopes with an entry in `admitted` were known before. The caller must read `rules` after the
+/// validation, because validation skips envelopes that name an earlier configuration.
 pub(crate) fn remember(
     (body, commands): (&Bytes, &[Command]),
     (digests, admitted): (&[EnvelopeDigest], &[Option<EnvelopeDigest>]),

@@ -1,6 +1,7 @@
 //! Records when this node cut each block that is waiting for its signature.
 //!
-//! The clock is read when a block is cut, because signing may wait a long time for a token.
+//! The block's signature carries this time. The clock is read when the block is cut, because signing may wait a long
+//! time for an HSM.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -9,7 +10,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use block_store::certificate::time::Reading;
 use blockcutter::CutBlock;
 
-/// The clock readings of the newest blocks that were cut without delay, by header hash. Clones share the readings.
+/// The times at which this node cut its newest blocks, by header hash. Blocks that were cut long after they were
+/// ordered have no entry. Clones share the entries.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct CutTimes(Arc<Mutex<VecDeque<(HeaderHash, Reading)>>>);
 
@@ -30,5 +32,5 @@ impl CutTimes {
     }
 }
 
-/// Readings kept. Must exceed the number of blocks that are being signed or queued for signing.
+/// How many cut times are kept. Must exceed the number of blocks that are being signed or queued for signing.
 pub(crate) const READINGS_MAX: usize = 256;

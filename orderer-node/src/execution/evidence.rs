@@ -1,4 +1,5 @@
-//! Writes the double votes that a replica finds into the folder `evidence` (docs/audit.md#evidence-of-misbehaviour).
+//! Writes proofs that a member has signed two conflicting votes into the folder `evidence`
+//! (docs/audit.md#evidence-of-misbehaviour).
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -43,15 +44,15 @@ pub(crate) async fn keep(dir: PathBuf, group: OrderingGroup, mut found: watch::R
     }
 }
 
-/// Writes one evidence file and returns its path. `None` if the file exists from an earlier run, or
-/// [`DOUBLE_VOTES_MAX`] files have this prefix.
+/// Writes one evidence file and returns its path. `None` if the file exists from an earlier run, or there are already
+/// [`DOUBLE_VOTES_MAX`] files with `prefix`, which stands for one consenter in one group.
 fn write(dir: &Path, prefix: &str, subject: Subject, content: &[u8]) -> Result<Option<PathBuf>, DiskError> {
     let name = match subject {
         Subject::Round(VoteKind::Write, instance, epoch) => format!("write-{}-{}", instance.0, epoch.0),
         Subject::Round(VoteKind::Accept, instance, epoch) => format!("accept-{}-{}", instance.0, epoch.0),
         Subject::Checkpoint(instance) => format!("checkpoint-{}", instance.0),
     };
-    // All groups share the folder, and each uses its own prefixes.
+    // Open the evidence folder without locking it, because all groups share it. Each uses its own file name prefixes.
     let (disk, name) = (DirDisk::open_shared(dir)?, format!("{prefix}{name}.evidence"));
     let kept = disk.list()?;
     if kept.iter().filter(|kept| kept.starts_with(prefix)).count() >= DOUBLE_VOTES_MAX || kept.contains(&name) {
@@ -61,7 +62,8 @@ fn write(dir: &Path, prefix: &str, subject: Subject, content: &[u8]) -> Result<O
     Ok(Some(dir.join(name)))
 }
 
-/// The name of the evidence folder. It lies outside the folder of the groups, because a restore deletes that folder.
+/// The name of the folder for proofs of double votes. It lies outside the folder `groups`, because `orderer restore`
+/// deletes that folder.
 pub(crate) const FOLDER: &str = "evidence";
 
 const RETRY_AFTER: Duration = Duration::from_secs(60);

@@ -1,4 +1,4 @@
-//! The ordering service as an application of the replica's host.
+//! Adapts the ordering service to the trait `replica_host::Application`, through which a replica executes decisions.
 
 use std::sync::Arc;
 
@@ -23,7 +23,8 @@ use crate::fault::Fault;
 use crate::keys::NodeKeyring;
 use crate::tasks::spawn_blocking;
 
-/// The application of one group, with the commands that this node orders for it.
+/// The replicated application of one group, with what this node needs to submit its own commands: batch timeouts, votes
+/// to open channels, and raises of the level.
 pub(crate) struct OrderingService {
     pub application: Application,
     pub me: ReplicaId,
@@ -35,15 +36,15 @@ pub(crate) struct OrderingService {
 }
 
 impl OrderingService {
-    /// The command that raises the level, if all members consent and are linked. A member without a link may be in the
-    /// middle of a downgrade.
+    /// The command that raises the group to the next level (version of the rules), if all members consent and are
+    /// connected. A member that is not connected may be in the middle of a downgrade.
     fn raise(&self) -> Option<Command> {
         let level = Some(self.application.level()).filter(|level| *level < Level::HIGHEST)?;
         self.keyring.levels().raise(level).filter(|_| self.mesh.has_all_inbound_links())
     }
 }
 
-/// An administrator's instruction to a running group. It is serialised with deliveries.
+/// An administrator's instruction to a running group. It is carried out between two decisions.
 #[derive(Debug)]
 pub enum Control {
     /// Add a joined channel to the group.
@@ -62,12 +63,12 @@ pub enum Control {
         /// Signalled once the group has stopped using the channel's ledger.
         done: oneshot::Sender<()>,
     },
-    /// Give the lead to another replica.
+    /// Make another replica the leader.
     HandOver {
         /// The next leader.
         to: ReplicaId,
-        /// Receives the regency that is handed over if this node leads, and otherwise the leader and the current
-        /// regency.
+        /// If this node is the leader, receives the regency that it gives up. Otherwise receives the leader and the
+        /// current regency as an error.
         done: oneshot::Sender<Result<Regency, (ReplicaId, Regency)>>,
     },
 }
@@ -118,7 +119,8 @@ impl replica_host::Application for OrderingService {
         self.application.restore(snapshot)
     }
 
-    /// Waits until every block that was cut is in its ledger, and the envelopes of moved channels are resubmitted.
+    /// Prepares a checkpoint: waits until every block that was cut is durable in its ledger, and the envelopes of
+    /// channels that have moved to another group are resubmitted there or spooled to disk.
     fn flush(&self) -> BoxFuture<'static, Result<(), Fault>> {
         self.application.note_checkpoint();
         let (ledgers, resubmissions) = (self.application.ledgers(), self.application.resubmissions().clone());
@@ -128,8 +130,8 @@ impl replica_host::Application for OrderingService {
             let mut stored = Vec::new();
             for (channel, height) in &ledgers {
                 // A channel that is removed meanwhile needs no more blocks. A channel that is stuck on missing blocks
-                // must not keep the whole group from truncating its journals: the ledger's backlog keeps the blocks
-                // that were cut after the gap.
+                // must not hold up the checkpoint, or the whole group could not truncate its journals. For such a
+                // channel it is enough that the ledger has taken the blocks after the gap, which it keeps aside.
                 let is_in_backlog = async {
                     if !channel.ledger.has_shortfall() {
                         channel.wait_until_blocks_unavailable().await;
@@ -166,8 +168,8 @@ impl replica_host::Application for OrderingService {
     }
 
     fn deadline(&self) -> Option<Instant> {
-        // Submit a new vote to raise the level at once. Otherwise a new network would run its first seconds under the
-        // oldest rules.
+        // If a raise of the level has just become possible, fire the timer at once to submit it. Otherwise a new
+        // network would run its first seconds under the oldest rules.
         let rises = self.raise().filter(|raise| self.opening_votes.is_new(raise)).map(|_| Instant::now());
         self.application.next_timer().into_iter().chain(rises).chain([self.opening_votes.due()]).min()
     }
@@ -181,12 +183,13 @@ impl replica_host::Application for OrderingService {
         }
         let opening_votes =
             self.opening_votes.take_due(|| raise.into_iter().chain(self.application.to_open()).collect());
-        // Each opening vote gets its own request, because a member that refuses one command refuses the whole request.
+        // Each vote to open a channel or to raise the level gets its own request, because a member that refuses one
+        // command refuses the whole request.
         cuts.chunks(COMMANDS_MAX).chain(opening_votes.chunks(1)).map(command::encode).collect()
     }
 
     fn on_control(&mut self, control: Control, replica: &ReplicaStatus) -> Option<Bytes> {
-        // The instruction is carried out even if the caller has stopped waiting for the answer.
+        // Carry out the administrator's instruction even if the caller has stopped waiting for the answer.
         match control {
             Control::Join { id, channel, done } => {
                 let _ = done.send(self.application.join(&id, &channel));

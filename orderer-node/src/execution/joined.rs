@@ -29,14 +29,15 @@ pub struct JoinedChannel {
     /// How this node names itself in its signatures of the channel's blocks.
     pub style: SignatureStyle,
     /// The earliest block after which the group may order the channel: the genesis block, or the config block that
-    /// moved the channel to the group. A channel taken over from stock orderers is opened at the tip that they reached.
+    /// moved the channel to the group. A channel that is taken over from Fabric's orderers opens later, at the last
+    /// block that they made.
     pub opened_at: Tip,
-    /// Whether the ledger holds blocks that stock orderers made under the current set of consenters.
+    /// Whether the ledger holds blocks that Fabric's orderers made under the current set of consenters.
     pub is_taken_over: bool,
-    /// The command that votes to open the channel. `None` if the group has already made blocks of the channel, or while
-    /// a node in a takeover does not know the other nodes' heights yet.
+    /// This node's vote to open the channel, which takes a quorum of such votes. `None` if the group has already made
+    /// blocks of the channel, or if a takeover from Fabric's orderers still waits for the other nodes' heights.
     pub opening: ArcSwapOption<Command>,
-    /// Whether the channel takes envelopes.
+    /// Whether the group has opened the channel, so that it takes envelopes.
     pub open: watch::Sender<bool>,
     /// Set once the channel has moved to another group: the last block that this group made.
     pub moved: watch::Sender<Option<Tip>>,
@@ -57,14 +58,15 @@ impl JoinedChannel {
     /// Ends once the channel has been removed from this node.
     pub async fn removed(&self) {
         let mut state = self.served.watch_state();
-        // The channel owns the sender, so the wait cannot fail.
+        // The wait cannot fail, because `self.served` owns the sender of the watch.
         let _ = state.wait_for(|state| *state == ChannelState::Closed).await;
     }
 
-    /// Waits until the group turns out to order a different chain. Never returns if the channel is removed first.
+    /// Waits until it turns out that the group orders a different chain under this channel's name than the ledger
+    /// holds. Never returns if the channel is removed first.
     pub async fn refused(&self) {
         let mut refused = self.is_refused.subscribe();
-        // The channel owns the sender, so the wait cannot fail.
+        // The wait cannot fail, because `self` owns the sender of the watch.
         let _ = refused.wait_for(|is_refused| *is_refused).await;
     }
 
@@ -77,7 +79,8 @@ impl JoinedChannel {
         }
     }
 
-    /// Where to look for the backlog after the channel moved with block `last`.
+    /// Describes which blocks to search for envelopes that are already ordered, before they are resubmitted to the
+    /// channel's new group. `last` is the block with which the channel left this group.
     pub(crate) fn search_after(&self, last: u64) -> Search {
         let per_block = u64::from(self.served.config().batch_size().max_message_count);
         Search { last, height: self.ledger.height(), per_block, memory: ORDERED_DIGESTS_MAX }
@@ -89,7 +92,7 @@ impl JoinedChannel {
         let is_lacking =
             |verdict: &Verdict| matches!(verdict, Verdict::Stuck(it) if it.reason == Reason::BlocksUnavailable);
         while !self.served.verdict().as_deref().is_some_and(is_lacking) {
-            // The channel owns the sender, so the wait cannot fail.
+            // The wait cannot fail, because `self.served` owns the sender of the watch.
             let _ = changes.changed().await;
         }
     }
@@ -125,11 +128,11 @@ impl WeakChannels {
 #[derive(Debug)]
 struct Shared {
     by_id: ArcSwap<BTreeMap<ChannelId, Arc<JoinedChannel>>>,
-    /// For each channel, the lowest sequence base at which its name means the chain that this node joined.
+    /// The value of [`JoinedChannels::base`] for each channel.
     bases: ArcSwap<BTreeMap<ChannelId, u64>>,
     /// Incremented whenever `by_id` changes.
     revision: watch::Sender<u64>,
-    // Serialises changes of the two maps.
+    // Serialises changes of `by_id` and `bases`.
     change: Mutex<()>,
 }
 
@@ -169,13 +172,14 @@ impl JoinedChannels {
         self.change(|channels| drop(channels.insert(id, channel)));
     }
 
-    /// The sequence base of the chain joined as `id`. While the group's state has a lower base, the state still holds
-    /// an earlier chain of that name.
+    /// The *base* of the chain that this node has joined as `id`: an offset to config sequences, which rises each time
+    /// a chain of that name is closed. While the replicated state has a lower base, it is still at an earlier chain of
+    /// that name.
     pub(crate) fn base(&self, id: &ChannelId) -> u64 {
         self.0.bases.load().get(id).copied().unwrap_or(0)
     }
 
-    /// Sets [`Self::base`]. Call this before adding the channel.
+    /// Sets the value that [`Self::base`] returns for `id`. Call this before adding the channel.
     pub(crate) fn set_base(&self, id: &ChannelId, base: u64) {
         if base != self.base(id) {
             let _change = self.0.change.lock().unwrap_or_else(PoisonError::into_inner);

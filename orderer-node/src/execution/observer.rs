@@ -1,4 +1,5 @@
-//! Tells the node's own frontend what is requested and ordered, so that it can answer the clients of those envelopes.
+//! Tells the embedded frontend which envelopes other frontends have submitted, and which are ordered. It can then
+//! answer its own clients that have sent the same envelopes.
 
 use std::sync::Arc;
 
@@ -26,13 +27,13 @@ impl Observer {
         Self { digests: dispatch.digests().clone(), dispatch: Some(dispatch) }
     }
 
-    /// The embedded frontend's dispatcher, which takes the dispatch messages of other members' frontends.
+    /// The embedded frontend's dispatcher, which agrees with the other members' frontends on who submits each envelope.
     pub(crate) const fn dispatch(&self) -> Option<&Arc<Dispatch>> {
         self.dispatch.as_ref()
     }
 
-    /// Reports a valid request that has reached the node, and returns the digests of its envelopes. Envelopes that are
-    /// not `known` are hashed here, so that the executor need not hash them.
+    /// Reports a valid request that has reached the node, and returns the digests of its envelopes. `known` holds the
+    /// digests that the caller already has. The others are computed here, so that the executor need not compute them.
     pub(crate) fn on_request(
         &self,
         (request, commands): (&Sealed<Request>, &[Command]),
@@ -46,7 +47,8 @@ impl Observer {
         digests
     }
 
-    /// Reports the channels' sequence bases. The frontend needs them after a restore too, and even while it has no
+    /// Tells the embedded frontend the offset that it must add to each channel's config sequence, which rises when a
+    /// chain is closed and its name reused. The frontend needs it after a state transfer too, and even while it has no
     /// clients.
     pub(super) fn on_closings(&self, closings: &Closings) {
         if let Some(dispatch) = &self.dispatch {
@@ -54,7 +56,7 @@ impl Observer {
         }
     }
 
-    /// The dispatcher, unless the frontend has no clients and so needs no reports.
+    /// The embedded frontend's dispatcher, unless that frontend has no clients and so needs no reports.
     pub(crate) fn active(&self) -> Option<&Dispatch> {
         self.dispatch.as_deref().filter(|dispatch| dispatch.is_active())
     }

@@ -9,14 +9,14 @@ use std::time::Duration;
 use blockcutter::Command;
 use tokio::time::Instant;
 
-/// The votes cast last, and when to check again.
+/// The votes to open channels or to raise the level that this node has submitted, and when to repeat them.
 #[derive(Debug)]
 pub(crate) struct OpeningVotes {
     asked: Vec<Command>,
     due: Instant,
     repeat_at: Instant,
     pause: Duration,
-    /// Is a round of repeats in progress?
+    /// Whether all votes are being submitted again, a few at a time.
     is_repeating: bool,
 }
 
@@ -38,7 +38,8 @@ impl OpeningVotes {
         !self.asked.contains(vote)
     }
 
-    /// The `wanted` votes that are due now.
+    /// Returns those of the `wanted` votes that must be submitted now, because they are new or their back-off has
+    /// ended.
     pub(crate) fn take_due(&mut self, wanted: impl FnOnce() -> Vec<Command>) -> Vec<Command> {
         let now = Instant::now();
         if now < self.due {
@@ -66,7 +67,8 @@ impl OpeningVotes {
     }
 }
 
-/// Half the number of requests that the host accepts before its replica has acknowledged any.
+/// The most votes that are submitted at once. It is half the number of its own requests that `replica-host` accepts
+/// from a node before the replica has acknowledged any.
 const VOTES_AT_ONCE_MAX: usize = 8;
 const VOTES_APART: Duration = Duration::from_millis(200);
 const CHECK_INTERVAL: Duration = Duration::from_secs(3);

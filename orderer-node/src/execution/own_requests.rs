@@ -1,4 +1,5 @@
-//! Requests that the registrar has this node's replica submit in its own name.
+//! Requests that this node submits to a group in its own name: empty ones, to test that the group decides, and votes to
+//! close a chain.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -10,12 +11,13 @@ use fabric_proto::ChannelId;
 use mod_smart::{Client, Decision, ReplicaId};
 use tokio::sync::{mpsc, watch};
 
-/// The registrar's handle for submitting requests as this node's replica.
+/// The handle with which the registrar, which manages the node's channels, submits requests to a group.
 #[derive(Debug)]
 pub(crate) struct OwnRequests {
     bodies: mpsc::Sender<Bytes>,
     decided: watch::Receiver<()>,
-    /// The closing votes cast within [`REPEAT_AFTER`], by channel: whether the vote closes, and when it was cast.
+    /// This node's votes on closing a chain within the last [`REPEAT_AFTER`], by channel: whether the vote was in
+    /// favour, and when it was submitted.
     cast: Mutex<BTreeMap<ChannelId, (bool, Instant)>>,
 }
 
@@ -23,14 +25,15 @@ pub(crate) struct OwnRequests {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct DecidedSignal(watch::Sender<()>);
 
-/// Creates the registrar's handle, the application's signal, and the queue of request bodies for the replica.
+/// Creates the handle that submits this node's own requests, the signal with which the application reports their
+/// execution, and the queue from which the replica takes their bodies.
 pub(crate) fn own_requests() -> (OwnRequests, DecidedSignal, mpsc::Receiver<Bytes>) {
     let ((bodies, taken), decided_signal) = (mpsc::channel(BODIES_MAX), DecidedSignal::default());
     (OwnRequests { bodies, decided: decided_signal.0.subscribe(), cast: Mutex::default() }, decided_signal, taken)
 }
 
 impl OwnRequests {
-    /// Submits empty requests until one is executed here.
+    /// Submits empty requests until one is executed here, which proves that the group can decide.
     pub(crate) async fn wait_for_own_decision(&self) {
         let mut decided = self.decided.clone();
         decided.mark_unchanged();
@@ -69,9 +72,10 @@ impl DecidedSignal {
     }
 }
 
-/// Request bodies queued for the replica. Each is small: it holds at most one closing vote.
+/// The most bodies of this node's own requests that may be queued for the replica. Each is small: it holds at most one
+/// vote to close a chain.
 const BODIES_MAX: usize = 8;
 
-/// When a request is submitted again. The replica keeps a request until it is ordered, but drops new ones while too
-/// many are in flight.
+/// How long this node waits before it submits one of its own requests again. The replica keeps a request until it is
+/// ordered, but drops new ones while too many are in flight.
 const REPEAT_AFTER: Duration = Duration::from_secs(5);

@@ -1,12 +1,12 @@
-//! Resubmits to a moved channel's new group the envelopes that its old group still orders.
+//! When a channel has moved to a new group, resubmits there the envelopes that its old group still orders for it.
 //!
 //! These envelopes were acknowledged, so every member that belongs to the new group too resubmits them, without relying
 //! on the others. The new group drops duplicates. Envelopes that were ordered so long ago that the new group may have
 //! forgotten them are dropped here.
 //!
-//! A checkpoint of the old group waits until enough members of the new group hold the envelopes before it, so that a
-//! crash replays them from the journal. If the new group cannot take them, it waits until they are in the [`Spool`]
-//! (docs/internals/membership.md#succession).
+//! A checkpoint of the old group waits until enough members of the new group hold the envelopes that were ordered
+//! before it. So after a crash they are replayed from the journal. If the new group cannot take them, the checkpoint
+//! waits until they are on disk in the [`Spool`] (docs/internals/membership.md#succession).
 
 mod merging;
 mod spool;
@@ -35,7 +35,8 @@ pub use self::spool::Spool;
 pub(crate) use self::spool_index::{SPOOLED_BYTES_MAX, SpoolIndex};
 use crate::tasks::spawn_blocking;
 
-/// The sending end of a group's resubmission queue. Clones share it.
+/// The sending end of a group's queue of envelopes that must be resubmitted, because their channel has moved to another
+/// group. Clones share the queue.
 #[derive(Clone, Debug)]
 pub struct Resubmissions {
     queue: mpsc::UnboundedSender<Resubmission>,
@@ -44,13 +45,14 @@ pub struct Resubmissions {
     passed_on: watch::Receiver<u64>,
     /// The replica's status. Set once the replica has replayed its journal.
     status: Arc<OnceLock<watch::Receiver<ReplicaStatus>>>,
-    /// For each channel, the token that discards all of its envelopes queued so far.
+    /// For each channel, a cancellation token that discards all of its envelopes that are queued so far.
     discards: Arc<Mutex<BTreeMap<ChannelId, CancellationToken>>>,
-    /// The envelopes up to this instance were resubmitted before the group last ended.
+    /// The envelopes that were ordered up to this instance were resubmitted before the group was last stopped, so a
+    /// replay skips them.
     pub(crate) settled: InstanceId,
 }
 
-/// The receiving end of a group's resubmission queue.
+/// The receiving end of a group's queue of envelopes that must be resubmitted to another group.
 #[derive(Debug)]
 pub struct ResubmissionQueue {
     waiting: mpsc::UnboundedReceiver<Resubmission>,
@@ -73,8 +75,8 @@ pub trait Destinations: Send + Sync {
     /// channel has moved without this node.
     fn after(&self, channel: &ChannelId, group: GroupId) -> impl Future<Output = Option<Arc<dyn Submit>>> + Send;
 
-    /// Filters out the envelopes that are already in the channel's blocks around its move from `group`, as far as the
-    /// new group's duplicate filter may have forgotten them.
+    /// Removes the envelopes that are already in the channel's blocks around its move from `group`. The new group's
+    /// duplicate filter has a limited memory, so it might order them a second time.
     fn not_ordered(
         &self,
         channel: &ChannelId,
@@ -82,14 +84,16 @@ pub trait Destinations: Send + Sync {
         envelopes: Vec<Bytes>,
     ) -> impl Future<Output = Vec<Bytes>> + Send;
 
-    /// Whether blocks of the channel are still to be fetched. Those blocks may already contain the envelopes.
+    /// Whether this node still has to fetch blocks of the channel. Those blocks may already contain the envelopes that
+    /// wait for resubmission.
     fn lacks_blocks(&self, channel: &ChannelId) -> bool {
         let _ = channel;
         false
     }
 
-    /// Whether the blocks after the channel's move from `group` are pruned. Pruning waits for the backlog, so replayed
-    /// envelopes are ordered already in that case, and could not be checked against the pruned blocks.
+    /// Whether the blocks after the channel's move from `group` are pruned. Pruning waits until all envelopes are
+    /// resubmitted. So envelopes that the journal replays are ordered already in that case, although no block is left
+    /// to show it.
     fn is_pruned(&self, channel: &ChannelId, group: GroupId) -> impl Future<Output = bool> + Send {
         let _ = (channel, group);
         std::future::ready(false)
@@ -117,14 +121,15 @@ pub fn resubmissions() -> (Resubmissions, ResubmissionQueue) {
 }
 
 impl Resubmissions {
-    /// Waits until the queue has room for `envelopes`. A group may hold more than the queue's bound, and orders faster
-    /// than envelopes are resubmitted. Envelopes that the new group does not take go to the spool, so the wait lasts
-    /// only while the disk fails or hangs.
+    /// Waits until the resubmission queue has room for `envelopes`. The old group may hold more than the queue's limit,
+    /// and orders faster than envelopes are resubmitted. Envelopes that the new group does not take are spooled to
+    /// disk, so the wait is long only while the disk fails or hangs.
     pub(crate) async fn wait_for_capacity(&self, envelopes: &[Bytes]) {
         drop(self.quota.acquire_many(charge(envelopes)).await);
     }
 
-    /// Queues envelopes in order, and drops none. A group keeps the queue within its bound by waiting before each call.
+    /// Queues envelopes for resubmission, in order, and drops none. The caller keeps the queue within its limit by
+    /// awaiting `wait_for_capacity` first.
     pub fn take(&self, channel: ChannelId, sequence: u64, envelopes: Vec<Bytes>) {
         self.taken.send_modify(|taken| *taken += 1);
         let permit = Arc::clone(&self.quota).try_acquire_many_owned(charge(&envelopes)).ok();
@@ -134,9 +139,10 @@ impl Resubmissions {
         drop(self.queue.send(Resubmission { what, is_replay, since: Instant::now(), discarded, _permit: permit }));
     }
 
-    /// Drops the backlog of a chain that is closed, in memory and in the group's spool. Does file I/O.
+    /// Drops all envelopes that wait for resubmission to a chain that has been closed for good, in memory and in
+    /// `spool`. Does file I/O.
     pub(crate) fn discard(&self, channel: &ChannelId, spool: &Spool) -> Result<(), DiskError> {
-        // Cancel before clearing the spool, so that nothing enters the spool afterwards.
+        // Cancel the queued envelopes before deleting the spooled ones, so that none is spooled afterwards.
         if let Some(discarded) = self.discards().remove(channel) {
             discarded.cancel();
         }
@@ -147,7 +153,8 @@ impl Resubmissions {
         self.discards.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Supplies the replica's status, which shows whether it votes. Called once the replica has recovered.
+    /// Supplies the replica's status. Envelopes count as replayed until then, and while the replica does not vote.
+    /// Called once the replica has recovered from its journal.
     pub(crate) fn follow(&self, status: watch::Receiver<ReplicaStatus>) {
         drop(self.status.set(status));
     }
@@ -158,7 +165,7 @@ impl Resubmissions {
         *self.taken.borrow()
     }
 
-    /// Whether any queued envelopes are neither resubmitted nor spooled yet.
+    /// Whether any queued envelopes are neither resubmitted to their new group nor spooled to disk yet.
     pub(crate) fn is_in_progress(&self) -> bool {
         *self.passed_on.borrow() < self.taken()
     }
@@ -178,7 +185,8 @@ fn charge(envelopes: &[Bytes]) -> u32 {
     u32::try_from(bytes.clamp(1, QUEUED_BYTES_MAX)).unwrap_or(u32::MAX)
 }
 
-/// Resubmits the envelopes of `group` until it ends. Those that take long are spooled to disk.
+/// Resubmits the envelopes that `group` has ordered for moved channels, until that group stops. Envelopes that their
+/// new group does not take in time are spooled to disk, and retried from there.
 pub async fn pass_on(
     queue: ResubmissionQueue,
     group: GroupId,
@@ -208,8 +216,8 @@ async fn resubmit_or_spool(
 ) {
     let Resubmission { what, is_replay, since, discarded, _permit } = resubmission;
     let mut attempt = Attempt::new(what, is_replay);
-    // The time in the queue and the search of the chain count against the limit, because the old group waits during
-    // both.
+    // Envelopes are spooled to disk if they are not resubmitted within `limit`. Their time in the queue and the search
+    // of the chain for duplicates count against it, because the old group waits during both.
     let limit = time_in_memory(spool.after, spool.index.has(&attempt.what.channel)).saturating_sub(since.elapsed());
     let mut is_passed_on = !limit.is_zero()
         && timeout(limit, or_discarded(attempt.pass_on(limit, group, destinations), &discarded)).await.unwrap_or(false);
@@ -234,10 +242,11 @@ async fn resubmit_or_spool(
     }
 }
 
-/// Resubmits what is spooled. Never ends, and gives nothing up. The files of a channel that has no group here yet are
-/// not read, so they cost no memory and delay no other channel.
+/// Resubmits the envelopes that are spooled on disk, oldest file first. Never ends, and gives nothing up. The files of
+/// a channel whose new group does not run here yet are not read, so they cost no memory and delay no other channel.
 async fn resubmit_spooled(group: GroupId, destinations: &impl Destinations, spool: &Arc<Spool>) {
-    // `begun` holds what remains of each stuck channel's oldest file, so that the other channels need not wait for it.
+    // `stuck` lists the channels that are skipped until the next round. `begun` holds what remains of each such
+    // channel's oldest file, so that the other channels need not wait for it.
     let (mut stuck, mut begun) = (BTreeSet::new(), BTreeMap::<u64, Attempt>::new());
     let mut without_group = Vec::new();
     loop {
@@ -273,8 +282,8 @@ async fn resubmit_spooled(group: GroupId, destinations: &impl Destinations, spoo
         let is_passed_on = or_discarded(attempt.pass_on(spool.after, group, destinations), &discarded).await;
         if !is_passed_on {
             spool.index.note_fault(&channel, number, None);
-            // Other members may resubmit these envelopes before the next attempt, so that attempt searches the chain
-            // again.
+            // Other members may resubmit these envelopes before our next attempt, so that attempt must search the chain
+            // for duplicates again.
             begun.insert(number, Attempt::new(attempt.what, true));
             stuck.insert(channel);
             continue;
@@ -299,7 +308,8 @@ async fn any_arrives(channels: &[ChannelId], group: GroupId, destinations: &impl
     }
 }
 
-/// Runs an attempt until its envelopes are discarded. Discarded envelopes count as resubmitted.
+/// Awaits an attempt to resubmit envelopes, and returns whether it succeeded. If `discarded` is cancelled first, that
+/// counts as success.
 async fn or_discarded(attempt: impl Future<Output = bool>, discarded: &CancellationToken) -> bool {
     tokio::select! {
         biased;
@@ -320,7 +330,7 @@ async fn on_disk<T: Default + Send + 'static>(
 /// Envelopes that are being resubmitted to the new group.
 struct Attempt {
     what: Envelopes,
-    /// Set until the envelopes have been checked against those that other members have resubmitted.
+    /// Set until the chain has been searched for these envelopes, which other members may already have resubmitted.
     is_new: bool,
     is_replay: bool,
 }
@@ -330,8 +340,8 @@ impl Attempt {
         Self { what, is_new: true, is_replay }
     }
 
-    /// Tries for at most `limit`, not counting the search of the chain. Returns whether nothing is left to do.
-    /// No envelope is lost if the future is dropped.
+    /// Tries to resubmit the envelopes for at most `limit`, not counting the search of the chain for duplicates.
+    /// Returns whether nothing is left to do. No envelope is lost if the future is dropped.
     async fn pass_on(&mut self, limit: Duration, group: GroupId, destinations: &impl Destinations) -> bool {
         let Envelopes { channel, sequence, envelopes } = &mut self.what;
         let mut until = Instant::now() + limit;
@@ -352,7 +362,8 @@ impl Attempt {
                 continue;
             }
             if self.is_new {
-                // If this node was down or has restarted, other members may have resubmitted the envelopes long ago.
+                // Drop the envelopes that are already in the chain. If this node was down or has restarted, other
+                // members may have resubmitted them long ago.
                 *envelopes = destinations.not_ordered(channel, group, envelopes.clone()).await;
                 self.is_new = false;
                 until = Instant::now() + limit;
@@ -388,7 +399,7 @@ async fn submit_all(submitter: &dyn Submit, channel: &ChannelId, sequence: u64, 
     while let Some((outcome, envelope)) = submitted.next().await {
         match outcome {
             Ok(()) => {}
-            // The envelope was ordered under an old configuration, and the current one does not permit it.
+            // Give the envelope up: it was accepted under an old configuration, and the current one does not permit it.
             Err(SubmitError::Refused(why)) => tracing::info!(%channel, why, "left over by a channel that moved"),
             Err(_) => again.push(envelope),
         }
@@ -396,15 +407,16 @@ async fn submit_all(submitter: &dyn Submit, channel: &ChannelId, sequence: u64, 
     again
 }
 
-/// Bytes of envelopes that may wait for resubmission.
+/// The most bytes of envelopes that may wait in memory for resubmission.
 const QUEUED_BYTES_MAX: usize = 256 << 20;
 
-/// Commands whose envelopes are resubmitted concurrently.
+/// How many entries of the resubmission queue, each with the envelopes of one command, are handled concurrently.
 const AT_ONCE_MAX: usize = 16;
 
 const AGAIN_AFTER: Duration = Duration::from_millis(200);
 
-/// How long a new group may take before envelopes are spooled, and the interval of retries from the spool.
+/// How long a channel's new group may take to accept resubmitted envelopes before they are spooled to disk. Also the
+/// interval of retries from the disk.
 pub const SPOOL_AFTER: Duration = Duration::from_secs(10);
 
 #[cfg(test)]

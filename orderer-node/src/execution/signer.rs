@@ -4,8 +4,8 @@
 //! again. What a signature covers is a function of the decided sequence and the signer's header alone
 //! (fabric-channel/CONTRACT.md#block-signatures).
 //!
-//! While a token does not sign, blocks wait here. When the queue is full the group's execution waits too, as it does
-//! for a slow disk, and the other members go on without this one.
+//! While an HSM does not sign, blocks wait here. When the queue is full the group's execution waits too, as it does for
+//! a slow disk, and the other members go on without this one.
 
 use std::sync::Arc;
 use std::task::Poll;
@@ -42,7 +42,7 @@ pub const BLOCKS_SIGNING_MAX: usize = 64;
 #[derive(Clone, Debug)]
 pub struct BlockSigner {
     identity: Arc<SigningIdentity>,
-    /// When each block was cut. If `None`, signatures carry no clock reading.
+    /// When each block was cut, for the timestamp in the signature's nonce. If `None`, signatures carry no timestamp.
     cut_times: Option<CutTimes>,
 }
 
@@ -62,12 +62,12 @@ impl BlockSigner {
         Self { identity, cut_times: None }
     }
 
-    /// Makes the signature of each [`SigningJob`] carry the block's reading from `cut_times`.
+    /// Makes the signature of each [`SigningJob`] carry the time at which its block was cut, from `cut_times`.
     pub(crate) fn timed_by(self, cut_times: CutTimes) -> Self {
         Self { cut_times: Some(cut_times), ..self }
     }
 
-    /// Starts the signing threads: one for each processor, or, with a token, one for each of its sessions, since those
+    /// Starts the signing threads: one for each processor. With an HSM it is one for each PKCS#11 session, since those
     /// threads mostly wait.
     pub fn start_pool(&self, processors: usize) -> Result<WorkPool, PoolError> {
         let threads = self.identity.key().token().map_or(processors, TokenKey::sessions);
@@ -83,8 +83,8 @@ impl BlockSigner {
         self.identity.key().token().is_some()
     }
 
-    /// Signs a header (as DER) together with the value of the signatures slot. A token blocks the thread. The
-    /// signature carries no clock, because the block may be old.
+    /// Signs a block's header (as DER) together with the `value` of its SIGNATURES metadata. With an HSM this blocks
+    /// the thread. The signature carries no timestamp, because the block may be old.
     ///
     /// # Errors
     /// The system gives no randomness, or the key cannot sign.
@@ -131,9 +131,11 @@ impl BlockSigner {
         self.sign_at(reading, channel.style, &block.metadata_value, &block.header.der())
     }
 
-    /// Signs a block, usually in the pool, and retries for as long as the token fails.
+    /// Signs a block, usually on a thread of `pool`, and retries for as long as the HSM fails. `is_alone` says that no
+    /// other block is waiting.
     async fn finish_in(self, pool: WorkPool, mut job: SigningJob, is_alone: bool) -> Result<Signed, Fault> {
-        // The trip to another thread and back costs more than the signature of a small block.
+        // Sign a small block on this thread if no other is waiting. The trip to another thread and back costs more than
+        // the signature.
         let is_small = job.block.data.iter().map(Bytes::len).sum::<usize>() <= SIGNED_AT_ONCE_BYTES_MAX;
         if is_alone && is_small && !self.is_in_token() {
             match Stage::SignBlock.within(|| self.finish(job))? {
@@ -170,7 +172,8 @@ impl BlockSigner {
         }))
     }
 
-    /// A decided block keeps the signature that was made before the decision, if there is one.
+    /// Signs the job's block. A decided block reuses the signature that was made when it was tentative, if there is
+    /// one.
     fn signature(&self, SigningJob { block, channel, finality }: &SigningJob) -> Result<MetadataSignature, Fault> {
         let made = match finality {
             Finality::Decided => {
@@ -195,8 +198,8 @@ fn assemble(block: CutBlock, signature: MetadataSignature) -> Bytes {
     Block { header: Some(block.header), data: Some(data), metadata: Some(metadata) }.encode_to_vec().into()
 }
 
-/// Signs and stores until the job queue is closed. A block that cannot be signed or stored is a fault of this node: its
-/// ledger must not have a hole, so the node stops.
+/// Signs blocks and appends them to their ledgers, until `jobs` is closed. A block that cannot be signed or stored
+/// stops the node, because its ledger must not have a hole.
 pub async fn run(mut jobs: mpsc::Receiver<SigningJob>, signer: BlockSigner, pool: WorkPool, faults: Faults) {
     let signing = futures::stream::poll_fn(|cx| {
         let job = std::task::ready!(jobs.poll_recv(cx));
@@ -204,7 +207,7 @@ pub async fn run(mut jobs: mpsc::Receiver<SigningJob>, signer: BlockSigner, pool
     });
     let mut signed = signing.buffered(BLOCKS_SIGNING_MAX).ready_chunks(BLOCKS_KEPT_AT_ONCE_MAX);
     while let Some(signed) = signed.next().await {
-        // The ledger writes, and syncs whenever a segment is full.
+        // Store the blocks on a blocking thread, because the ledger writes to files and syncs whenever one is full.
         let keep = || signed.into_iter().try_for_each(|signed| signed?.keep().map_err(Fault::Ledger));
         match spawn_blocking(keep).await {
             Ok(Ok(())) => {}
@@ -216,7 +219,7 @@ pub async fn run(mut jobs: mpsc::Receiver<SigningJob>, signer: BlockSigner, pool
 
 enum Attempt {
     Signed(Signed),
-    /// The token failed, so the job must be retried.
+    /// The HSM has failed, so the job must be retried.
     Again(SigningJob),
 }
 
@@ -247,5 +250,6 @@ const NONCE_BYTES: usize = 24;
 
 const _: () = assert!(READINGS_MAX > 2 * BLOCKS_SIGNING_MAX);
 
-/// The pause between attempts to sign with a failing token. Attempts are cheap, because a failed token is not called.
+/// The pause between attempts to sign with a failing HSM token. Attempts are cheap, because a token that is known to
+/// have failed is not called.
 pub(crate) const TOKEN_PAUSE: Duration = Duration::from_millis(200);

@@ -1,4 +1,4 @@
-//! Decides on which channels blocks may be signed before they are decided (WHEAT, thesis 5.3.2).
+//! Decides on which channels blocks may be signed before they are decided, as in WHEAT (Sousa's thesis, section 5.3.2).
 
 use std::collections::BTreeMap;
 

@@ -35,13 +35,14 @@ pub struct BodyValidator {
     rules: watch::Receiver<Arc<Rules>>,
     configurations: watch::Receiver<Arc<Configurations>>,
     members: Option<Arc<Members>>,
-    /// Weak, because tasks that hold a validator may outlast a stop, and must not keep the ledgers locked.
+    /// The joined channels, for their caches of verified envelopes. The reference is weak, because tasks that hold a
+    /// validator may outlive the node, and must not keep the ledgers locked.
     channels: WeakChannels,
     verification: Verification,
 }
 
 impl BodyValidator {
-    /// A validator without configurations, and the handle that supplies them.
+    /// Creates a validator that knows no configuration yet, and the handle through which it is given them.
     #[must_use]
     pub fn new(verification: Verification) -> (InForce, Self) {
         let in_force = InForce {
@@ -53,28 +54,32 @@ impl BodyValidator {
         (in_force, Self { rules, configurations, members: None, channels: WeakChannels::default(), verification })
     }
 
-    /// Makes the validator accept a command that raises the level if all of `members` have consented.
+    /// Tells the validator the group's members, so that it can accept a command that raises the level if all of them
+    /// have signed their consent.
     pub(crate) fn among(self, members: Members) -> Self {
         Self { members: Some(Arc::new(members)), ..self }
     }
 
-    /// Makes the validator skip, in fetched bodies, the envelopes that these channels have already verified.
+    /// Makes the validator reuse the caches of verified envelopes that these channels keep. It then does not verify
+    /// those envelopes again in request bodies that come from other replicas.
     pub(crate) fn with_known_envelopes(self, channels: &JoinedChannels) -> Self {
         Self { channels: WeakChannels::of(channels), ..self }
     }
 
-    /// The level in force.
+    /// The level (version of the replicated rules) that the group executes.
     #[must_use]
     pub fn level(&self) -> Level {
         self.rules.borrow().level()
     }
 
-    /// The rules that follow from the group's state. They are updated at every change except an ordinary new block.
+    /// The rules for validating requests that follow from the group's replicated state. They are updated at every
+    /// change of that state except an ordinary new block.
     pub(crate) fn rules(&self) -> Arc<Rules> {
         Arc::clone(&self.rules.borrow())
     }
 
-    /// Whether this node verifies the signatures in other processes' requests.
+    /// Whether this node verifies clients' signatures in the requests of other processes, instead of trusting
+    /// frontends.
     pub(crate) fn verifies_clients(&self) -> bool {
         self.verification == Verification::Full
     }
@@ -84,7 +89,8 @@ impl BodyValidator {
         Arc::clone(&self.configurations.borrow())
     }
 
-    /// Validates a body whose clients' signatures this process has verified, under the configuration that it names.
+    /// Validates a request body without verifying clients' signatures. The caller must have verified those under the
+    /// configuration that the body names.
     pub(crate) fn validate_verified(&self, body: &Bytes, origin: Client) -> Result<Vec<Command>, Objection> {
         self.validate_with(body, origin, Verification::Frontends)
     }
@@ -94,8 +100,8 @@ impl BodyValidator {
         self.validate_with(body, origin, Verification::Full)
     }
 
-    /// Validates a body that comes straight from another process's frontend. See
-    /// [`Rules::admit_arriving`] for `admitted`.
+    /// Validates a request body that comes straight from another process's frontend. `admitted` marks the envelopes
+    /// that this process has already verified; see [`Rules::admit_arriving`].
     pub(crate) fn validate_arriving(
         &self,
         body: &Bytes,
@@ -131,8 +137,8 @@ impl BodyValidator {
         self.configurations.clone()
     }
 
-    /// Validates the bodies of all `requests`, up to the first objection. Their envelopes are not added to the cache of
-    /// known envelopes, because old bodies would evict the envelopes whose copies are still to come.
+    /// Validates the bodies of all `requests`, up to the first invalid one. Their envelopes are not added to the cache
+    /// of verified envelopes, because old bodies would evict envelopes that clients are yet to send here.
     pub(crate) fn validate_all(&self, requests: &[Sealed<Request>]) -> Result<(), Objection> {
         requests.iter().map(Sealed::value).try_for_each(|Request { id, body }| {
             self.within(self.verification, |rules| {
@@ -161,7 +167,8 @@ impl BodyValidator {
 
 impl Validator for BodyValidator {
     fn validate(&self, requests: &[Sealed<Request>]) -> Result<(), Rejection> {
-        // The sender may have reached a higher level before this node, so a body that needs that level proves no fault.
+        // The sender may have reached a higher level of the rules before this node. So a body that needs that level
+        // proves no fault, and waits for the level instead of being rejected.
         let early = |level| {
             let validator = self.clone();
             Rejection::Early(Box::pin(async move { validator.wait(|rules| rules.level() >= level).await }))
@@ -186,7 +193,8 @@ impl Validator for BodyValidator {
 }
 
 impl InForce {
-    /// A flag that is set once the group reaches [`Level::GUARDED`], where every member accepts large batches.
+    /// A flag that is set once the group reaches [`Level::GUARDED`]. From that level on every member accepts large
+    /// batches, so the leader may propose them.
     pub(crate) fn has_large_batches(&self) -> Arc<AtomicBool> {
         Arc::clone(&self.has_large_batches)
     }
@@ -199,7 +207,8 @@ impl InForce {
     }
 }
 
-/// How long a body waits for the configuration or level that it needs. Longer than one active node lags behind another.
+/// How long a request body waits for this node to reach the configuration or level that it needs. This is longer than
+/// one healthy node lags behind another.
 const AHEAD_WAIT_MAX: Duration = Duration::from_secs(5);
 
 #[cfg(test)]

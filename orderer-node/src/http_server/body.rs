@@ -1,5 +1,4 @@
-//! Reads the body of a request within its limits.
-//! Both its size and its duration are bounded.
+//! Reads the body of an HTTP request, with limits on its size and on the time that it takes.
 
 use axum::body::Body;
 use bytes::{Bytes, BytesMut};
@@ -8,13 +7,13 @@ use tokio::time::timeout;
 
 use super::limits::READ_TIME_MAX;
 
-/// Why a body was not read. The texts follow Fabric's where its clients may match on them.
+/// Why a request's body could not be read. The texts follow Fabric's where its clients may match on them.
 #[derive(Debug, thiserror::Error)]
 pub enum BodyError {
-    /// Longer than allowed.
+    /// The body is longer than allowed.
     #[error("http: request body too large")]
     TooLarge,
-    /// It took too long to arrive.
+    /// The body took too long to arrive.
     #[error("the request body did not arrive within {} s", READ_TIME_MAX.as_secs())]
     TooSlow,
     /// The connection broke.
@@ -22,10 +21,10 @@ pub enum BodyError {
     Broken(#[from] axum::Error),
 }
 
-/// The whole body, if it has at most `bytes_max` bytes and arrives within ten seconds.
+/// Reads the whole body, if it has at most `bytes_max` bytes and arrives within ten seconds.
 ///
 /// # Errors
-/// [`BodyError`].
+/// The body is too long or too slow, or the connection breaks.
 pub async fn read_body(body: Body, bytes_max: usize) -> Result<Bytes, BodyError> {
     timeout(READ_TIME_MAX, collect(body, bytes_max)).await.unwrap_or(Err(BodyError::TooSlow))
 }
@@ -53,5 +52,5 @@ async fn discard(mut body: Body, mut bytes_max: usize) {
     }
 }
 
-/// As much as a gRPC message may be long.
+/// The most bytes of an oversized body that are read and discarded. It equals the default limit on a gRPC message.
 const DISCARDED_BYTES_MAX: usize = 100 << 20;

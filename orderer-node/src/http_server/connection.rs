@@ -1,4 +1,4 @@
-//! One connection: its handshake, its requests one after the other, its end.
+//! Serves one HTTP connection: the TLS handshake, then its requests in turn, with timeouts.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -23,7 +23,7 @@ use tokio_util::sync::CancellationToken;
 use super::client_auth::{ClientCertificate, Visitor};
 use super::limits::HttpLimits;
 
-/// How a server with TLS begins a connection.
+/// A server's TLS configuration, with a callback for clients whose handshake is refused.
 #[derive(Clone)]
 pub(super) struct Handshake {
     pub(super) config: Arc<rustls::ServerConfig>,
@@ -60,7 +60,7 @@ pub(super) async fn serve(
         }
         Some(Err(error)) => {
             tracing::debug!(%peer, %error, "no HTTP connection");
-            // A probe that only connects is not refused.
+            // Report only TLS protocol errors. A TCP probe that connects and closes again is no refused client.
             if let (Some(report), TlsError::Protocol(_)) = (&tls.on_refused, &error) {
                 report(peer, &error);
             }
@@ -118,7 +118,8 @@ async fn answer<IO>(
     }
 }
 
-/// When the request that came last must have been answered. Connections that wait for their next request end earlier.
+/// The time by which the latest request must be answered, or its connection is closed. A connection that is idle
+/// between requests is closed earlier, by the read timeout.
 struct Deadline(Mutex<Instant>);
 
 impl Deadline {
@@ -130,8 +131,8 @@ impl Deadline {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Instant::now() + time;
     }
 
-    /// An extension is noticed when the old deadline passes. Only a stop shortens the deadline, and it calls this
-    /// again.
+    /// Waits until the deadline has passed. A later deadline is noticed when the old one passes, an earlier one is not.
+    /// Only the server's shutdown sets an earlier one, and it calls this method again.
     async fn passed(&self) {
         loop {
             let at = *self.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -143,5 +144,6 @@ impl Deadline {
     }
 }
 
-/// Most bytes of a request's head, and of an answer that waits to be written.
+/// The size of a connection's buffer, which limits a request's headers and the part of an answer that waits to be
+/// written.
 const BUFFER_BYTES_MAX: usize = 64 << 10;

@@ -1,17 +1,17 @@
-//! The bounds of an HTTP server in time and connections.
+//! The timeouts and the connection limit of an HTTP server.
 
 use std::time::Duration;
 
-/// Bounds of one server.
+/// The timeouts and the connection limit of one HTTP server.
 #[derive(Clone, Copy, Debug)]
 pub struct HttpLimits {
     /// Connections that may be open at once. Further clients wait.
     pub connections_max: usize,
-    /// How long the head of a request may take to arrive, or the next request on an open connection.
+    /// How long a request's headers may take to arrive, and how long a connection may be idle between requests.
     pub read_time_max: Duration,
-    /// How long a request may take from its head to the end of its answer.
+    /// How long a request may take from the arrival of its headers to the end of its answer.
     pub write_time_max: Duration,
-    /// How long requests that are being answered have left when the server stops.
+    /// How long requests in progress may still take once the server shuts down.
     pub stop_time_max: Duration,
 }
 

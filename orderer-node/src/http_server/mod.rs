@@ -35,20 +35,20 @@ use crate::tasks::spawn;
 /// Why a server cannot start.
 #[derive(Debug, thiserror::Error)]
 pub enum HttpServerError {
-    /// The address is in use, or is none of this machine.
+    /// The address is in use, or does not belong to this machine.
     #[error("cannot listen on {address}: {source}")]
     Listen {
-        /// As it was written.
+        /// The listen address, as it was configured.
         address: String,
         /// The system's error.
         source: io::Error,
     },
-    /// Its certificates.
+    /// The server's TLS certificate, key or authorities cannot be used.
     #[error(transparent)]
     Tls(#[from] TlsError),
 }
 
-/// A bound socket that accepts nothing yet.
+/// An HTTP server whose socket is bound, but which accepts no connections yet.
 #[derive(Debug)]
 pub struct HttpServer {
     tcp: TcpListener,
@@ -56,7 +56,7 @@ pub struct HttpServer {
     tls: Option<Handshake>,
 }
 
-/// A running server. Dropping it does not end it; cancelling the token it was started with does.
+/// A running HTTP server. Dropping this handle does not stop it; cancelling the `stop` token of its start does.
 #[derive(Debug)]
 pub struct HttpHandle {
     address: SocketAddr,
@@ -64,11 +64,11 @@ pub struct HttpHandle {
 }
 
 impl HttpServer {
-    /// Takes the address, `host:port`. The host may be a name; without one, as in `:9443`, it is every address of the
-    /// machine.
+    /// Binds `address`, which is `host:port`. The host may be a name. Without a host, as in `:9443`, the server listens
+    /// on all interfaces.
     ///
     /// # Errors
-    /// [`HttpServerError`].
+    /// The address cannot be bound, or the TLS settings cannot be used.
     pub async fn bind(address: &str, tls: Option<&HttpTls>) -> Result<Self, HttpServerError> {
         let explain = |source| HttpServerError::Listen { address: address.to_owned(), source };
         let with_host = if address.starts_with(':') { format!("0.0.0.0{address}") } else { address.to_owned() };
@@ -92,7 +92,7 @@ impl HttpServer {
         self
     }
 
-    /// Where it listens; the port is the real one if 0 was asked for.
+    /// The address on which the server listens. If port 0 was asked for, this has the port that the system chose.
     #[must_use]
     pub const fn address(&self) -> SocketAddr {
         self.address
@@ -120,13 +120,13 @@ impl HttpServer {
 }
 
 impl HttpHandle {
-    /// Where it listens.
+    /// The address on which the server listens.
     #[must_use]
     pub const fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// Waits for the end of the last connection, after the token was cancelled.
+    /// Waits until the last connection has ended. Call this after cancelling the server's `stop` token.
     pub async fn stopped(self) {
         if let Err(error) = self.accepting.await {
             tracing::error!(%error, "an HTTP server ended");
@@ -136,13 +136,14 @@ impl HttpHandle {
 
 type Accepted = (tokio::sync::OwnedSemaphorePermit, tokio::net::TcpStream, SocketAddr);
 
-/// The next connection for which there is capacity. `None` never comes: the semaphore is not closed.
+/// Waits for a free slot in `slots`, then accepts a connection. Never returns `None`, because the semaphore is never
+/// closed.
 async fn accept(tcp: &TcpListener, slots: &Arc<Semaphore>) -> Option<Accepted> {
     let slot = Arc::clone(slots).acquire_owned().await.ok()?;
     loop {
         match tcp::accept(tcp).await {
             Ok((stream, peer)) => return Some((slot, stream, peer)),
-            // The connection was aborted in the backlog, which is harmless.
+            // The client gave up while its connection was in the listen queue, which is harmless.
             Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {}
             Err(error) => {
                 tracing::warn!(%error, "cannot accept HTTP connections");
@@ -152,5 +153,5 @@ async fn accept(tcp: &TcpListener, slots: &Arc<Semaphore>) -> Option<Accepted> {
     }
 }
 
-/// Only waiting helps when file descriptors run out.
+/// The pause after a failure to accept a connection. When file descriptors run out, only waiting helps.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(200);

@@ -12,24 +12,24 @@ use rustls_pki_types::CertificateDer;
 
 use crate::config::{CertificateFiles, TlsFiles};
 
-/// What a server shows, and which certificates of clients it takes.
+/// An HTTP server's TLS certificate, and which client certificates it accepts.
 #[derive(Clone, Debug)]
 pub struct HttpTls {
-    /// What the server shows.
+    /// The server's certificate and private key.
     pub identity: TlsIdentity,
-    /// Must a client show a certificate? Otherwise it may, and one that is shown must be good all the same.
+    /// Whether a client must present a certificate. Otherwise it is optional, but one that is presented must be valid.
     pub client_auth_required: bool,
-    /// Authorities of clients.
+    /// The CAs whose client certificates are accepted.
     pub client_root_cas: Vec<CertificateDer<'static>>,
     /// See [`TrustedClients::with_time_shift`].
     pub time_shift: Duration,
 }
 
 impl HttpTls {
-    /// Reads it from files.
+    /// Reads the server's certificate, its key and the clients' CAs from PEM files.
     ///
     /// # Errors
-    /// A file that cannot be read, or holds something else; the text names it.
+    /// A file cannot be read, or does not hold what it should. The error names the file.
     pub fn load(
         certificate: &Path,
         key: &Path,
@@ -44,7 +44,7 @@ impl HttpTls {
         Ok(Self { identity, client_auth_required, client_root_cas: authorities, time_shift: Duration::ZERO })
     }
 
-    /// The same as a configuration names it.
+    /// Like [`Self::load`], for the files and options of a `TLS` section of the settings.
     pub(crate) fn of(files: &TlsFiles) -> Result<Self, TlsError> {
         let CertificateFiles { certificate, key } = &files.server;
         let tls = Self::load(certificate, key, files.client_auth_required, &files.client_root_cas)?;

@@ -31,7 +31,7 @@ pub enum AdmitError {
     Expired(String),
 }
 
-/// Verifies credentials.
+/// Decides by their credentials which frontends may open a session with one group at this node.
 pub(super) struct FrontendAdmission {
     group: GroupId,
     authorities: ArcSwap<Vec<Msp>>,
@@ -40,12 +40,12 @@ pub(super) struct FrontendAdmission {
 }
 
 impl FrontendAdmission {
-    /// Admits frontends whose certificates these organisations have issued.
+    /// Admits frontends whose TLS certificates were issued by one of `authorities`, the orderer organisations.
     pub(super) fn new(group: GroupId, authorities: Vec<Msp>) -> Self {
         Self { group, authorities: ArcSwap::from_pointee(authorities), members: None }
     }
 
-    /// Also admits the frontends of the members in this directory.
+    /// Also admits the frontends of the group's members, by the TLS keys that `members` lists.
     pub(super) fn know_members(&mut self, members: Arc<Directory>) {
         self.members = Some(members);
     }
@@ -55,7 +55,8 @@ impl FrontendAdmission {
         self.authorities.store(Arc::new(authorities));
     }
 
-    /// Checks that a credential is valid and comes from a member or from a trusted organisation.
+    /// Checks that a frontend's credential is validly signed, and that its TLS certificate is a member's or comes from
+    /// a trusted organisation.
     pub(super) fn verify(&self, credential: &Credential) -> Result<(), AdmitError> {
         credential.verify(self.group)?;
         if self.is_member(&owner(credential)?) { Ok(()) } else { self.verify_certificate(&credential.certificate) }
@@ -79,7 +80,7 @@ impl FrontendAdmission {
     }
 }
 
-/// The public key of the certificate that vouches for the frontend. The key outlives renewals of the certificate.
+/// The public key of the TLS certificate that vouches for the frontend. The key outlives renewals of the certificate.
 fn owner(credential: &Credential) -> Result<Spki, AdmitError> {
     Ok(Spki::of_owner(&credential.certificate_der()).map_err(|_| KeyError::Certificate)?)
 }

@@ -30,20 +30,21 @@ use super::frontend_admission::{AdmitError, FrontendAdmission};
 use super::levels::{LevelMessage, Levels};
 use super::reports::Reports;
 
-/// The keys that one replica accepts.
+/// The keys that one replica accepts, with what the other members have announced about their levels and their state.
 pub struct NodeKeyring {
     vote_keys: Arc<VoteKeys>,
     admission: FrontendAdmission,
     levels: Levels,
     reports: Reports,
-    /// Grows when this node's notices have changed and must not wait for the next ping.
+    /// Incremented when this node's announcements to the other members have changed and must be sent at once, not with
+    /// the next ping.
     urgent: watch::Sender<u64>,
 }
 
 impl NodeKeyring {
-    /// A keyring without vote keys. `pins` are the keys that the channel configuration names for the
-    /// replicas, in the order of the view; `authorities` are the orderer organisations, whose TLS certificates can have
-    /// frontends.
+    /// Creates a keyring that knows no vote keys yet. `pins` are the keys that the channel configuration names for the
+    /// replicas, in the order of their ids. `authorities` are the orderer organisations, whose TLS certificates entitle
+    /// a frontend to a session.
     #[must_use]
     pub fn new(group: GroupId, pins: Vec<PublicKey>, authorities: Vec<Msp>) -> Self {
         let urgent = watch::Sender::new(0);
@@ -63,25 +64,25 @@ impl NodeKeyring {
         self
     }
 
-    /// The members' vote keys, which verify votes and the seals of requests.
+    /// The members' vote keys, which verify the signatures on their votes and requests.
     #[must_use]
     pub const fn vote_keys(&self) -> &Arc<VoteKeys> {
         &self.vote_keys
     }
 
-    /// What the members have signed about levels.
+    /// The levels (versions of the replicated rules) to which the members have signed their consent.
     pub(crate) const fn levels(&self) -> &Levels {
         &self.levels
     }
 
-    /// Records this node's consents, and has them sent at once, because a new network runs the oldest rules until the
-    /// consents arrive.
+    /// Records the levels to which this node consents, and has them sent to the other members at once. A new network
+    /// runs the oldest rules until all consents have arrived.
     pub(crate) fn announce_level(&self, me: ReplicaId, message: LevelMessage) {
         self.levels.record(me, Some(message));
         self.urgent.send_modify(|count| *count += 1);
     }
 
-    /// What the members say about the work that they can do.
+    /// The members' reports on whether they vote, and for which channels they sign blocks.
     pub(crate) const fn reports(&self) -> &Reports {
         &self.reports
     }
@@ -101,14 +102,15 @@ impl NodeKeyring {
         self.admission.is_member(key)
     }
 
-    /// Would a non-member's frontend with this certificate be admitted? The caller has verified possession of the key.
+    /// Whether a frontend that is no member's would be admitted with this TLS certificate. The caller must have
+    /// verified that the frontend holds the certificate's key.
     #[must_use]
     pub fn admits(&self, certificate: &CertificateDer<'_>) -> bool {
         self.admission.verify_certificate(certificate).is_ok()
     }
 
-    /// Replaces the orderer organisations, after a change of the channel configuration. Frontends of organisations that
-    /// are gone are not admitted any more; their sealed requests stay valid.
+    /// Replaces the trusted orderer organisations, after a change of the channel configuration. Frontends of removed
+    /// organisations get no new sessions, but the requests that they have signed stay valid.
     pub fn trust(&self, authorities: Vec<Msp>) {
         self.admission.trust(authorities);
     }
@@ -141,9 +143,10 @@ impl std::fmt::Debug for NodeKeyring {
     }
 }
 
-/// Verifies vote key bindings under `key`, and rejects overlong signatures unless the key is RSA. Bytes after an ECDSA
-/// signature are ignored, so anybody can pad a binding. Nodes of 0.3.0 refuse a padded one, so this node must too:
-/// proofs would otherwise hold votes that only some members can verify.
+/// A verifier for a member's *binding*, the signature by which its pinned `key` vouches for its vote key. It rejects
+/// overlong signatures unless the key is RSA. Bytes after an ECDSA signature are ignored, so anybody can pad a binding.
+/// Release 0.3.0 refuses a padded one, so this node must too: proofs would otherwise hold votes that only some members
+/// can verify.
 fn verifier_of_bindings(key: PublicKey) -> PinnedKey {
     let is_rsa = key.algorithm() == KeyAlgorithm::Rsa;
     PinnedKey::new(move |statement, signature| {

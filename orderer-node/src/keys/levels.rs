@@ -1,4 +1,5 @@
-//! The levels ([`blockcutter::level`]) that the members of a group have announced.
+//! The levels, or versions of the replicated rules ([`blockcutter::level`]), that the members of a group have
+//! announced.
 //!
 //! A group rises in these steps:
 //!
@@ -22,7 +23,8 @@ use mod_smart::codec::{CodecError, Reader, Writer};
 use mod_smart::{GroupId, ReplicaId};
 use replica_host::net::framing::{FIRST_NOTICE, Frame, encode_frame};
 
-/// One member's announcement: which levels it can execute, and to which it consents.
+/// One member's announcement: which levels (versions of the replicated rules) it can execute, and to which it lets its
+/// group rise.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct LevelMessage {
     /// The highest level that the member's release can execute.
@@ -32,7 +34,8 @@ pub(crate) struct LevelMessage {
 }
 
 impl LevelMessage {
-    /// Signs the level message of a member that consents to the levels up to `consented`. A token blocks the thread.
+    /// Signs the announcement of a member that consents to the levels up to `consented`. If the key is in an HSM, this
+    /// blocks the thread.
     pub(crate) fn sign(
         group: GroupId,
         me: ReplicaId,
@@ -54,8 +57,9 @@ impl LevelMessage {
         writer.u16(self.highest.0);
         writer.count(self.consents.len());
         self.consents.iter().for_each(|consent| writer.bytes(consent));
-        // Nodes of 0.3.0 read this field as the level that the group inherits, and consent to it once `f + 1` members
-        // send it. Without the field, such a node would keep a new group at level 1.
+        // The last field is for nodes of release 0.3.0. They read it as the level that a new group inherits, and
+        // consent to that level once `f + 1` members send it. Without the field, such a node would keep a new group at
+        // level 1.
         writer.u16(self.consented().0);
         writer.finish()
     }
@@ -75,7 +79,8 @@ impl LevelMessage {
     }
 }
 
-/// The latest level message of each member. None for one that was never linked.
+/// What each member has last announced about its levels and its release. A member that has never connected has no
+/// entry.
 #[derive(Debug)]
 pub(crate) struct Levels {
     members: Members,
@@ -111,7 +116,7 @@ impl Levels {
         self.messages().get(member.index())?.clone()
     }
 
-    /// Records which release a member runs, or that this is unknown again.
+    /// Records which release a member runs. `None` forgets it.
     pub(crate) fn record_release(&self, member: ReplicaId, message: Option<Notice>) {
         let mut releases = self.releases.lock().unwrap_or_else(PoisonError::into_inner);
         releases.remove(&member);
@@ -122,7 +127,8 @@ impl Levels {
         self.releases.lock().unwrap_or_else(PoisonError::into_inner).get(&member).cloned()
     }
 
-    /// Describes a constant that must be equal in the releases of two members and differs, if there is one.
+    /// Compares the built-in constants that two members have announced, and describes one that must be equal but
+    /// differs. `None` if there is none, or a member's release is unknown.
     pub(crate) fn difference(&self, here: ReplicaId, there: ReplicaId) -> Option<String> {
         self.release_of(here)?.difference(&self.release_of(there)?)
     }
@@ -133,8 +139,8 @@ impl Levels {
         level.into_iter().chain(self.release_of(member).map(|message| message.encode())).collect()
     }
 
-    /// Reads a member's announcement of its level or release. Returns the [`Self::difference`] to a new release, if
-    /// any.
+    /// Handles a frame in which member `from` announces its level or its release. For a release, returns the
+    /// [`Self::difference`] between its constants and this node's, if any.
     pub(super) fn on_control_message(
         &self,
         me: ReplicaId,
@@ -165,12 +171,12 @@ impl Levels {
     }
 }
 
-/// The levels to which a group is raised on its way to `last`, in order.
+/// The levels from the second up to `last`, in order. A group begins at the first, and is raised through each of these.
 fn raised_up_to(last: Level) -> impl Iterator<Item = Level> {
     (Level::FIRST.0 + 1..=last.0).map(Level)
 }
 
-/// The kind of a frame with a [`LevelMessage`].
+/// The frame type of a [`LevelMessage`] on the links between members.
 const LEVEL_MESSAGE: u8 = FIRST_NOTICE;
 
 /// The most consents that one level message may hold.

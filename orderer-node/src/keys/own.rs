@@ -1,4 +1,5 @@
-//! What this node signs with its pinned key when a group starts.
+//! What this node signs when a group starts, with the key that the channel configuration pins for it: its vote key, and
+//! its consent to levels.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -24,15 +25,17 @@ pub(crate) struct OwnMember {
     pub(crate) pinned: Arc<SigningKey>,
     /// The highest level to which this node consents.
     pub(crate) level: Level,
-    /// The group's folder, which lies beside those of the node's other groups, and the folder of the group's journal.
+    /// The group's folder, and the folder of the group's journal. The first has the folders of the node's other groups
+    /// as siblings.
     pub(crate) folders: (PathBuf, PathBuf),
 }
 
 impl OwnMember {
-    /// Makes the vote key with its binding, and records this member's consent to levels in the keyring.
+    /// Derives this node's vote key, and signs it with the pinned key so that the other members accept it. Also records
+    /// this member's consent to levels in `keyring`.
     ///
     /// # Errors
-    /// The token fails, or the vote key may differ from the one that this node has used before.
+    /// The HSM fails, or the vote key may differ from the one that this node has used before.
     pub(crate) async fn enter(self, keyring: &Arc<NodeKeyring>) -> anyhow::Result<(Arc<VoteKey>, VoteBinding)> {
         let keyring = Arc::clone(keyring);
         spawn_blocking(move || self.sign(&keyring)).await?
@@ -49,7 +52,8 @@ impl OwnMember {
         Ok((Arc::new(vote_key), binding))
     }
 
-    /// Refuses the vote key `now` unless the data folder shows that the pinned key has never had a different vote key.
+    /// Refuses the vote key `now` if the data folder shows that this node may have voted with a different one. The
+    /// other members would exclude it for using two.
     fn check_unchanged(&self, keyring: &NodeKeyring, secret: &Secret, now: VotePublicKey) -> anyhow::Result<()> {
         let Some((folder, before)) = self.bound_before(keyring)? else { return self.check_journal(secret) };
         if before.contains(&now) {
@@ -71,9 +75,9 @@ impl OwnMember {
         )
     }
 
-    /// The folder and the stored vote keys of the first group, starting with this one, in which the pinned key has
-    /// bound any. Other groups count because a token keeps one secret for all groups, so storing a new secret for this
-    /// group would replace theirs.
+    /// Finds the vote keys that this node's pinned key has vouched for before, and the folder of the group that stores
+    /// them. This group is searched first. Other groups count because an HSM keeps one vote secret for all groups, so
+    /// storing a new secret for this group would replace theirs.
     fn bound_before(&self, keyring: &NodeKeyring) -> anyhow::Result<Option<(PathBuf, Vec<VotePublicKey>)>> {
         let own = &self.folders.0;
         let others = entries(own.parent().unwrap_or(own))?.into_iter().filter(|folder| folder != own);
@@ -87,9 +91,9 @@ impl OwnMember {
         Ok(None)
     }
 
-    /// Checks the vote secret when no binding is stored. The first release stored no bindings and knew no tokens, so a
-    /// journal without a binding holds votes under the secret of the key's file. A secret that the token keeps has
-    /// passed this check before.
+    /// Checks the secret from which the vote key derives, if no earlier vote key is on record. Release 0.1.0 recorded
+    /// none and knew no HSMs, so a journal without such a record holds votes under the secret that derives from the
+    /// key's file. A secret that the HSM already stores has passed this check before.
     fn check_journal(&self, secret: &Secret) -> anyhow::Result<()> {
         let (journal, of_file) = (&self.folders.1, self.pinned.secret_of_file(VoteKey::LABEL));
         let storage_places = self.vote_secret().storage_places();
@@ -115,7 +119,8 @@ impl OwnMember {
         )
     }
 
-    /// The vote secret of the pinned key. The data folder is two levels above the group's folder.
+    /// Access to the secret from which the vote key derives. Its record is in the data folder, which is two levels
+    /// above the group's folder.
     fn vote_secret(&self) -> VoteSecret<'_> {
         let group = self.folders.0.as_path();
         VoteSecret::of(&self.pinned, group.ancestors().nth(2).unwrap_or(group))

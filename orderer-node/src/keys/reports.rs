@@ -1,4 +1,5 @@
-//! The [reports](channel_life::report) that the members of a group have sent, and those of this node.
+//! The [reports](channel_life::report) in which the members of a group tell each other whether they vote, and for which
+//! channels they sign blocks.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -15,14 +16,16 @@ use tokio::sync::watch;
 /// Holds this node's own report for one group, and the latest reports of the other members.
 #[derive(Debug)]
 pub(crate) struct Reports {
-    /// This node's report. Until the first assessment, it says that this node does no work.
+    /// This node's report. Until the node has first assessed itself, it says that the node neither votes nor signs
+    /// blocks.
     own: watch::Sender<Arc<MemberReport>>,
     /// Incremented when this node's report must be sent at once.
     urgent: watch::Sender<u64>,
     for_frontends: watch::Sender<Arc<FrontendReport>>,
-    /// The latest report over the present or last link of each member.
+    /// The latest report of each other member. It stays when the member disconnects, and is dropped when it reconnects.
     heard: Mutex<BTreeMap<ReplicaId, Arc<MemberReport>>>,
-    /// The last instance executed; `u64::MAX` after a start or a restore, until the next decision.
+    /// The last consensus instance that this node has executed. `u64::MAX` after a start or a state transfer, until the
+    /// next decision.
     executed: AtomicU64,
 }
 
@@ -41,8 +44,8 @@ impl Reports {
         Arc::clone(&self.own.borrow())
     }
 
-    /// Replaces this node's report, and has it sent at once if it has news. The delivered instance and the samples
-    /// change all the time, so a report that differs only in those waits for the next ping.
+    /// Replaces this node's report, and has it sent at once if it has changed. The delivered instance and the samples
+    /// of block hashes change all the time, so a report that differs only in those waits for the next ping.
     pub(crate) fn set_own(&self, report: MemberReport) {
         let report = Arc::new(report);
         let before = self.own.send_replace(Arc::clone(&report));
@@ -68,22 +71,24 @@ impl Reports {
         self.for_frontends.subscribe()
     }
 
-    /// What is known of a member that is linked.
+    /// The latest report of a connected member, or `Away` if it has not sent one yet.
     pub(crate) fn presence(&self, member: ReplicaId) -> Presence {
         self.heard().get(&member).cloned().map_or(Presence::Away(None), Presence::Reporting)
     }
 
-    /// The latest report of each member that has sent one over its present or last link.
+    /// This node's own report, and the latest report of each member that has sent one since it last connected.
     pub(crate) fn all(&self, me: ReplicaId) -> Vec<(ReplicaId, Arc<MemberReport>)> {
         self.heard().clone().into_iter().chain([(me, self.own())]).collect()
     }
 
-    /// Records the last instance executed. Pass `None` after a restore, which brings the state level with the replica.
+    /// Records the last consensus instance that was executed. Pass `None` after a state transfer, which makes the
+    /// application's state as recent as the replica's.
     pub(crate) fn note_executed(&self, instance: Option<InstanceId>) {
         self.executed.store(instance.map_or(u64::MAX, |instance| instance.0), Ordering::Relaxed);
     }
 
-    /// The last instance executed, of those that the replica has delivered.
+    /// The last consensus instance that the application has executed. It is at most `delivered`, the last one that the
+    /// replica has handed to it.
     pub(crate) fn executed(&self, delivered: InstanceId) -> InstanceId {
         InstanceId(self.executed.load(Ordering::Relaxed)).min(delivered)
     }

@@ -9,7 +9,7 @@ use frontend_shim::identity::signing::SigningKey;
 use prost::Message as _;
 use replica_host::tls::identity::TlsIdentity;
 
-/// Issues certificates.
+/// A certificate authority for tests.
 pub(crate) struct TestAuthority {
     issuer: rcgen::Issuer<'static, rcgen::KeyPair>,
     pem: String,
@@ -26,7 +26,7 @@ impl TestAuthority {
         Self { issuer: rcgen::Issuer::new(params, key), pem }
     }
 
-    /// An organisation whose authority this is, for identities and for TLS.
+    /// An MSP that trusts this authority, both for identities and for TLS.
     pub(crate) fn msp(&self, msp_id: &str) -> Msp {
         let pem = Bytes::from(self.pem.clone());
         let definition = FabricMspConfig {
@@ -55,7 +55,7 @@ impl TestAuthority {
     }
 }
 
-/// A fresh pinned key with its public half as a channel configuration gives it.
+/// A new signing key, with its public key in the form that a channel configuration yields.
 pub(crate) fn pinned() -> (SigningKey, PublicKey) {
     let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let certificate = rcgen::CertificateParams::default().self_signed(&key).unwrap();

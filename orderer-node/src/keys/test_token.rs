@@ -1,4 +1,4 @@
-//! A signing identity for tests whose token fails once.
+//! Signing identities for tests: one with its key in a file, and one in a simulated HSM that fails once.
 #![allow(clippy::unwrap_used)]
 
 use std::path::Path;
@@ -15,7 +15,7 @@ pub(crate) fn in_file() -> SigningIdentity {
     LocalMsp::load(&folder, "OrdererMSP").unwrap().identity().clone()
 }
 
-/// The identity of [`in_file`] in a token whose first signature fails once `delay` has returned.
+/// The identity of [`in_file`] with its key in a simulated HSM. The first signature calls `delay` and then fails.
 pub(crate) fn failing_once(delay: impl Fn() + Send + Sync + 'static) -> SigningIdentity {
     let file = in_file();
     let device = FailingOnce { key: Arc::clone(file.key()), delay, has_failed: AtomicBool::new(false) };

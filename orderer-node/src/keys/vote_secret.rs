@@ -1,9 +1,9 @@
-//! Where the seed of this node's vote key is kept (docs/keys.md#back-up-the-token).
+//! Where the *vote secret*, the seed of the key that signs this node's votes, is kept (docs/keys.md#back-up-the-token).
 //!
-//! If the token neither derives nor stores the seed, a file in the local MSP holds it, since that folder outlives the
-//! data folder. The file is created only when the token refuses the seed, never when the token fails, and is never
+//! If the HSM token neither derives nor stores the seed, a file in the local MSP holds it, since that folder outlives
+//! the data folder. The file is created only when the token refuses the seed, never when the token fails, and is never
 //! replaced. The public vote key is recorded beside the join blocks, because a backup includes those but not the
-//! groups' bindings.
+//! groups' folders.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write as _};
@@ -20,26 +20,26 @@ use sha2::{Digest as _, Sha256};
 
 use crate::error_text::describe;
 
-/// The vote secret of one pinned key.
+/// Access to the seed from which the vote key of one signing key derives.
 pub(crate) struct VoteSecret<'a> {
     key: &'a SigningKey,
-    /// The file that holds the secret if the token does not. `None` for a key that is itself in a file.
+    /// The file that holds the secret if the HSM does not. `None` if the signing key is itself in a file.
     file: Option<PathBuf>,
-    /// The file that records the public vote key.
+    /// The file in the data folder that records the public vote key, so that a changed secret is noticed.
     record: PathBuf,
 }
 
 impl<'a> VoteSecret<'a> {
-    /// The secret's file and the record are named after the key, so that a copied folder passes the secret to no other
-    /// key.
+    /// Locates the vote secret of `key`. The secret's file and the record of the vote key are named after `key`, so
+    /// that a copied folder passes the secret to no other key.
     pub(crate) fn of(key: &'a SigningKey, data_dir: &Path) -> Self {
         let id = hex::encode(&Sha256::digest(key.spki_der())[..8]);
         let file = key.msp_dir().map(|dir| dir.join(format!("vote-secret-{id}")));
         Self { key, file, record: data_dir.join("joined").join(format!("{VOTE_KEY_RECORD}{id}")) }
     }
 
-    /// Logs any problem that would keep a node with a token out of a BFT channel. Stores nothing. The node may never
-    /// need the secret, so its start fails only if a group needs it.
+    /// Logs any problem with the vote secret that would keep a node with an HSM out of a BFT channel. Stores nothing.
+    /// The node may never need the secret, so its start fails only if a group needs it.
     pub(crate) fn check_at_start(&self) {
         if let Err(error) = self.check_secret_storage() {
             tracing::error!("this node is not ready for BFT channels: {}", describe(&error));
@@ -71,14 +71,16 @@ impl<'a> VoteSecret<'a> {
             "there are two vote secrets; keep only the one that this node has voted with, {}",
             self.storage_places()
         );
-        // An operator may have written the file, so the secret counts as new and unchecked until there is a record.
+        // An operator may have written the secret's file by hand, so the secret counts as new and unchecked until its
+        // vote key is on record.
         Ok(Secret {
             value,
             origin: if presence::exists(&self.record)? { SecretSource::Kept } else { SecretSource::New },
         })
     }
 
-    /// Makes sure that [`Self::find`] gives this secret from now on. Refuses it if another is on record.
+    /// Stores `secret` if necessary, so that [`Self::find`] returns it from now on. Refuses it if the vote key of
+    /// another secret is on record.
     pub(super) fn keep(&self, secret: &Secret) -> anyhow::Result<()> {
         self.check_record(secret)?;
         if self.key.token().is_none() {
@@ -106,8 +108,8 @@ impl<'a> VoteSecret<'a> {
                 tracing::warn!(file = %file.display(), "stored the vote secret in a file; back it up now: {error}");
                 Ok(())
             }
-            // The usual remedies for a token would lose the secret that derives from the key's file, so give other
-            // advice.
+            // The signing key also exists as a file. The usual remedies for an HSM would lose the vote secret that
+            // derives from that file, so give other advice.
             (Cause::NotKept { object, why }, _) if self.key.secret_of_file(VoteKey::LABEL).is_some() => Err(anyhow!(
                 "PKCS#11 token {:?}: the secret of the key's file cannot be stored as the data object {object:?} \
                  ({why}); let this user create objects. Only if this node has never voted with the file, you may \
@@ -174,7 +176,7 @@ fn write_once(path: &Path, value: [u8; 32]) -> anyhow::Result<()> {
 /// Writes `value` in hex, atomically and durably, to a file that only its owner can read.
 fn write(path: &Path, value: [u8; 32]) -> io::Result<()> {
     let draft = path.with_extension("new");
-    // Remove any draft that a crash has left. If that fails, so does the creation of the new draft.
+    // Remove any temporary file that a crash has left. If that fails, creating the new one fails too and reports it.
     drop(fs::remove_file(&draft));
     let mut file = private::create_secret(&draft)?;
     writeln!(file, "{}", hex::encode(value))?;

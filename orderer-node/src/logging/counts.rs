@@ -4,24 +4,24 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use tracing::Level;
 
-/// Counts at one moment.
+/// The counts of log entries by level, at one moment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LogCounts {
     written: [u64; LEVELS],
     left_out: [u64; LEVELS],
 }
 
-/// Counts since the start.
+/// The running counts of log entries by level, since the process started.
 #[derive(Debug, Default)]
 pub(super) struct Counts {
     written: [AtomicU64; LEVELS],
-    /// Of a level that some logger writes, but not the one of this entry.
+    /// Entries that were filtered out, although some logger is configured to write their level.
     left_out: [AtomicU64; LEVELS],
 }
 
 impl LogCounts {
-    /// The level as Fabric calls it; how many entries were looked at, because some logger writes that level; and how
-    /// many were written.
+    /// For each log level: its name in Fabric, how many entries were checked, and how many were written. An entry is
+    /// checked if any logger is configured to write its level.
     #[must_use]
     pub fn by_level(&self) -> [(&'static str, u64, u64); LEVELS] {
         std::array::from_fn(|at| (NAMES[at], self.written[at] + self.left_out[at], self.written[at]))

@@ -7,11 +7,11 @@ use serde_json::Value;
 use tracing::Event;
 use tracing::field::{Field, Visit};
 
-/// What an event says.
+/// The message and the key-value fields of a log event.
 #[derive(Debug, Default)]
 pub(super) struct Fields {
     pub message: String,
-    /// In the order of the code.
+    /// The fields other than the message, in the order in which the logging call names them.
     pub others: Vec<(&'static str, Value)>,
     /// The module, if the event comes from a library that logs through the `log` crate.
     pub log_target: Option<String>,
@@ -39,7 +39,7 @@ impl Fields {
         }
     }
 
-    /// The fields as `key=value`, each after a space.
+    /// Appends the fields to `out` as `key=value`, each after a space.
     pub(super) fn write_pairs(&self, out: &mut String) {
         for (name, value) in &self.others {
             out.push(' ');
@@ -53,14 +53,14 @@ impl Fields {
     }
 }
 
-/// A text as one word, quoted if necessary.
+/// The text as a value for `key=value`: unchanged if it is one plain word, and otherwise a JSON string.
 pub(super) fn quoted(text: &str) -> String {
     let is_word = !text.is_empty() && text.chars().all(|c| c.is_ascii_graphic() && !matches!(c, '"' | '=' | '\\'));
     if is_word { text.to_owned() } else { json_text(&Value::from(text)) }
 }
 
-/// JSON in one line. Characters that are unfit for a log line can occur only inside strings, where an escape means the
-/// same.
+/// Encodes `value` as JSON in one line, and escapes the characters that are unfit for a log. Those can occur only
+/// inside strings, where an escape does not change the meaning.
 pub(super) fn json_text(value: &Value) -> String {
     in_json(&value.to_string()).into_owned()
 }

@@ -1,26 +1,27 @@
-//! How lines look: Fabric's format language.
+//! Parses `FABRIC_LOGGING_FORMAT`, which says how log lines look.
 
 use std::str::FromStr;
 
 use super::pad::Layout;
 use super::time::TimeLayout;
 
-/// The look of a line.
+/// The format of log lines.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Format {
     /// One JSON object: `level`, `ts`, `name`, `caller`, `msg`, and the fields.
     Json,
-    /// The same as pairs of `key=value`.
+    /// The keys of [`Self::Json`], written as `key=value` pairs.
     Logfmt,
-    /// Text with verbs; the fields follow as `key=value`.
+    /// A template with placeholders, which Fabric calls verbs, such as `%{level}`. The event's fields follow as
+    /// `key=value`.
     Verbs(Verbs),
 }
 
-/// Text with verbs, taken apart.
+/// A parsed template for log lines, such as `%{time} %{level} %{message}`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Verbs(pub(super) Vec<Verb>);
 
-/// A part of a line.
+/// One part of a template for log lines: literal text, or a placeholder such as `%{level}`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Verb {
     Text(String),
@@ -33,7 +34,7 @@ pub(super) enum Verb {
     Time(TimeLayout),
 }
 
-/// A change of colour.
+/// The option of a `%{color}` placeholder.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Colour {
     OfLevel,
@@ -41,7 +42,7 @@ pub(super) enum Colour {
     Reset,
 }
 
-/// A verb with an invalid option.
+/// A placeholder in the log format has an invalid option.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("'%{{{verb}:{option}}}' is not a format: {expected}")]
 pub struct FormatError {
@@ -53,9 +54,9 @@ pub struct FormatError {
 impl FromStr for Format {
     type Err = FormatError;
 
-    /// `json`, `logfmt`, or text with the verbs `%{color}`, `%{id}`, `%{level}`, `%{message}`, `%{module}`,
-    /// `%{shortfunc}` and `%{time}`, each with an option after a colon if wanted. Whatever is not a verb is text. Empty
-    /// is Fabric's own.
+    /// Parses `json`, `logfmt`, or a template with the placeholders `%{color}`, `%{id}`, `%{level}`, `%{message}`,
+    /// `%{module}`, `%{shortfunc}` and `%{time}`. Each may have an option after a colon. Everything else is literal
+    /// text. An empty format means Fabric's default.
     fn from_str(text: &str) -> Result<Self, FormatError> {
         match text {
             "json" => return Ok(Self::Json),
@@ -83,7 +84,7 @@ impl FromStr for Format {
     }
 }
 
-/// The next verb of a text: where it begins and ends, its name, its option.
+/// Finds the next `%{name:option}` in `text`. Returns its start, its end, its name and its option.
 fn next_verb(text: &str) -> Option<(usize, usize, &'static str, &str)> {
     text.match_indices("%{").find_map(|(start, opening)| {
         let inside_start = start + opening.len();
@@ -120,7 +121,7 @@ fn verb(name: &'static str, option: &str) -> Result<Verb, FormatError> {
 
 const NAMES: [&str; 7] = ["color", "id", "level", "message", "module", "shortfunc", "time"];
 const DEFAULT_TIME: &str = "2006-01-02T15:04:05.999Z07:00";
-/// The shape of the lines of Fabric.
+/// Fabric's default log format.
 const FABRIC: &str = "%{color}%{time:2006-01-02 15:04:05.000 MST} %{id:04x} %{level:.4s}%{color:reset} [%{module}] \
                       %{color:bold}%{shortfunc}%{color:reset} -> %{message}";
 

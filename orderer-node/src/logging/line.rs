@@ -1,4 +1,4 @@
-//! One event, one line.
+//! Formats each log event as one line.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -18,7 +18,7 @@ use super::fields::{Fields, json_text, quoted};
 use super::format::{Colour, Format, Verb, Verbs};
 use super::names;
 
-/// Writes events in a format.
+/// The formatter for `tracing` events, which writes each as one line in the configured format.
 #[derive(Debug)]
 pub(super) struct Lines {
     format: Format,
@@ -27,12 +27,12 @@ pub(super) struct Lines {
     last_id: AtomicU64,
 }
 
-/// What a line is made of.
+/// The data of one log event that a line can show.
 struct Record<'a> {
     level: Level,
     time: SystemTime,
     logger: Cow<'a, str>,
-    /// The last part of the module; there are no names of functions to show.
+    /// The last part of the module path. It stands in for `%{shortfunc}`, because `tracing` has no function names.
     place: &'a str,
     caller: Option<String>,
     fields: &'a Fields,
@@ -101,7 +101,7 @@ impl Record<'_> {
         }
         object.insert("msg".to_owned(), self.fields.message.as_str().into());
         for (name, value) in &self.fields.others {
-            // A field never hides what every line has.
+            // An event's field must not overwrite a standard key, such as `level` or `msg`.
             object.entry(*name).or_insert_with(|| value.clone());
         }
         json_text(&Value::Object(object))
@@ -117,7 +117,7 @@ impl Record<'_> {
         self.fields.write_pairs(out);
     }
 
-    /// Seconds with their fraction, as Fabric's JSON has them.
+    /// The event's Unix time in seconds with a fraction, as in Fabric's JSON logs.
     fn unix_seconds(&self) -> f64 {
         self.time.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64()
     }

@@ -1,5 +1,5 @@
-//! The log of the `orderer` program, configured as Fabric's is.
-//! `FABRIC_LOGGING_SPEC` says which lines, and `FABRIC_LOGGING_FORMAT` how they look. Lines go to standard error.
+//! The log of a node or frontend, configured as Fabric's is. `FABRIC_LOGGING_SPEC` says which lines are written, and
+//! `FABRIC_LOGGING_FORMAT` how they look. Lines go to standard error.
 //!
 //! * A specification is `[logger[,logger...]=]level[:...]`; see [`Spec`]. It can be read and replaced while the node
 //!   runs.
@@ -44,7 +44,7 @@ pub use self::format::{Format, FormatError};
 use self::line::Lines;
 pub use self::spec::{Spec, SpecError};
 
-/// The running log: its specification and its counts. Clones are the same log.
+/// A handle to the running log, to read or change its levels and to read its counts. Clones refer to the same log.
 #[derive(Clone, Debug)]
 pub struct LogControl {
     spec: Arc<ArcSwap<Spec>>,
@@ -54,10 +54,10 @@ pub struct LogControl {
 /// Why the log cannot start.
 #[derive(Debug, thiserror::Error)]
 pub enum LoggingError {
-    /// The specification is wrong.
+    /// `FABRIC_LOGGING_SPEC` does not parse.
     #[error("FABRIC_LOGGING_SPEC: {0}")]
     Spec(#[from] SpecError),
-    /// The format is wrong.
+    /// `FABRIC_LOGGING_FORMAT` does not parse.
     #[error("FABRIC_LOGGING_FORMAT: {0}")]
     Format(#[from] FormatError),
     /// This process has a log already.
@@ -69,7 +69,7 @@ pub enum LoggingError {
 /// error.
 ///
 /// # Errors
-/// One of the texts is wrong, or the process has a log already.
+/// `spec` or `format` does not parse, or the process has a log already.
 pub fn start(spec: &str, format: &str) -> Result<LogControl, LoggingError> {
     let colours = std::io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none();
     let (control, subscriber) = subscriber(spec, format, colours, output::stderr)?;
@@ -77,14 +77,15 @@ pub fn start(spec: &str, format: &str) -> Result<LogControl, LoggingError> {
     Ok(control)
 }
 
-/// Runs `write` with a log of errors in this format, whatever the levels are, and even if no log has been started.
+/// Runs `write` with a temporary log that writes errors in `format`. This works whatever levels are configured, and
+/// even if no log has been started.
 pub fn in_format(format: &str, write: impl FnOnce()) -> Result<(), LoggingError> {
     let (_control, subscriber) = subscriber("error", format, false, output::stderr)?;
     tracing::subscriber::with_default(subscriber, write);
     Ok(())
 }
 
-/// The log as a subscriber that writes wherever it is told to.
+/// Builds a `tracing` subscriber that writes to `writer`, and the handle that controls it.
 fn subscriber<W>(
     spec: &str,
     format: &str,
@@ -103,16 +104,17 @@ where
 }
 
 impl LogControl {
-    /// The specification in force, in its canonical form: loggers in order, the level of all others last.
+    /// The log levels in force, in the syntax of `FABRIC_LOGGING_SPEC`: the loggers sorted by name, then the default
+    /// level.
     #[must_use]
     pub fn spec(&self) -> String {
         self.spec.load().to_string()
     }
 
-    /// Puts another specification in force, at once.
+    /// Replaces the log levels at once. `spec` has the syntax of `FABRIC_LOGGING_SPEC`.
     ///
     /// # Errors
-    /// It is not one; the old one stays.
+    /// `spec` does not parse. The old levels then stay in force.
     pub fn set_spec(&self, spec: &str) -> Result<(), SpecError> {
         self.spec.store(Arc::new(spec.parse()?));
         tracing::callsite::rebuild_interest_cache();
@@ -126,9 +128,9 @@ impl LogControl {
     }
 }
 
-/// Lets through what the specification in force lets through. The answer for each place in the code is remembered until
-/// the specification changes; only a level that some logger writes and others do not is asked about, and counted, each
-/// time.
+/// Filters log events by the configured levels. The verdict for each call site is cached until the levels change. The
+/// exception is a disabled call site whose level some other logger writes: it is checked each time, so that its events
+/// are counted.
 struct SpecFilter {
     control: LogControl,
     pace: LibraryPace,
@@ -149,7 +151,7 @@ impl<S> Filter<S> for SpecFilter {
         is_allowed
     }
 
-    /// What a library repeats too often counts as left out.
+    /// Suppresses an event that a third-party library repeats too often, and counts it as filtered out.
     fn event_enabled(&self, event: &Event<'_>, _: &Context<'_, S>) -> bool {
         let is_written = self.pace.allows(event);
         if !is_written {

@@ -31,7 +31,7 @@
 
 use std::borrow::Cow;
 
-/// The logger of a tracing target (a module path). A module below an entry of the table keeps its own name there:
+/// The logger name for a `tracing` target (a module path). A submodule of an entry in [`LOGGERS`] appends its own name:
 /// `replica_host::mesh::dialer` is `orderer.common.cluster.dialer`.
 #[must_use]
 pub fn logger_of(target: &str) -> Cow<'_, str> {
@@ -45,7 +45,8 @@ pub fn logger_of(target: &str) -> Cow<'_, str> {
     }
 }
 
-/// Module paths and their loggers. The longest path that fits counts; other crates keep their names.
+/// Module paths and their logger names. The longest matching path wins. A module that is not listed logs under its own
+/// path, with dots.
 pub const LOGGERS: &[(&str, &str)] = &[
     ("block_store", "blkstorage"),
     ("blockcutter", "orderer.common.blockcutter"),

@@ -1,6 +1,6 @@
 //! The padding of Go's format verbs, as in `.4s`, `-10s` or `04x`.
 
-/// How a text or number is laid out.
+/// The width, precision and padding with which a text or number is written into a log line.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Layout {
     width: usize,
@@ -11,7 +11,8 @@ pub(super) struct Layout {
 }
 
 impl Layout {
-    /// Reads a verb without its percent sign; `verbs` are the letters that may end it. Empty is the plain layout.
+    /// Parses a Go format verb without its percent sign, such as `04x`. `verbs` are the letters that may end it. An
+    /// empty text means no padding.
     pub(super) fn read(text: &str, verbs: &[char]) -> Option<Self> {
         let mut layout = Self::default();
         let mut rest = text;
@@ -31,13 +32,13 @@ impl Layout {
         (is_known && letters.next().is_none() && (layout.verb.is_some() || text.is_empty())).then_some(layout)
     }
 
-    /// Adds a text, cut to the precision and filled to the width.
+    /// Appends `text` to `out`, cut to the precision and padded to the width.
     pub(super) fn text(self, out: &mut String, text: &str) {
         let cut = self.precision.and_then(|max| text.char_indices().nth(max)).map_or(text, |(end, _)| &text[..end]);
         self.fill(out, cut, ' ');
     }
 
-    /// Adds a number in the base of the verb.
+    /// Appends `number` to `out`, in the base that the verb's letter names, padded to the width.
     pub(super) fn number(self, out: &mut String, number: u64) {
         let digits = match self.verb {
             Some('x') => format!("{number:x}"),
@@ -61,7 +62,8 @@ impl Layout {
     }
 }
 
-/// The number at the start of a text, and the rest; no digits are 0.
+/// Splits `text` into its leading number, which is 0 if there are no digits, and the rest. `None` if the number exceeds
+/// [`WIDTH_MAX`].
 fn number(text: &str) -> Option<(usize, &str)> {
     let end = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
     let (digits, rest) = text.split_at(end);

@@ -1,4 +1,4 @@
-//! Which lines are written: Fabric's specification of levels by logger.
+//! Parses `FABRIC_LOGGING_SPEC`, which gives the log level of each logger.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -9,16 +9,16 @@ use tracing_subscriber::filter::LevelFilter;
 
 /// Levels by logger, and the level of all other loggers.
 ///
-/// Written `[<logger>[,<logger>...]=]<level>`, several of them separated by colons. A logger stands for all below it
-/// (`orderer` for `orderer.common.broadcast`); with a final dot it stands for itself only. Of several that fit, the
-/// longest counts. A level without logger is that of all others; without one it is `info`.
+/// Written `[<logger>[,<logger>...]=]<level>`, several of them separated by colons. A logger includes all below it
+/// (`orderer` includes `orderer.common.broadcast`), unless its name ends in a dot. The longest matching name wins. A
+/// level without a logger is the default for all others, and is `info` if it is omitted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Spec {
     loggers: BTreeMap<String, Threshold>,
     others: Threshold,
 }
 
-/// Text that is not a specification.
+/// A value of `FABRIC_LOGGING_SPEC` that does not parse.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("invalid logging specification '{spec}': {why}")]
 pub struct SpecError {
@@ -26,8 +26,8 @@ pub struct SpecError {
     why: String,
 }
 
-/// The least level that is written. Beyond `error` Fabric has levels for what ends the process; nothing here is logged
-/// at those, so they silence everything.
+/// The lowest level that a logger writes. Fabric has levels above `error`, for what ends the process. Nothing here is
+/// logged at those, so they silence the logger.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Threshold {
     Payload,
@@ -47,7 +47,7 @@ impl Spec {
         self.threshold(logger).filter() >= level
     }
 
-    /// A level that lets through whatever some logger lets through.
+    /// The most verbose level that any logger writes.
     #[must_use]
     pub fn most_verbose(&self) -> LevelFilter {
         self.loggers.values().map(|level| level.filter()).fold(self.others.filter(), LevelFilter::max)
@@ -105,7 +105,7 @@ impl fmt::Display for Spec {
 }
 
 impl Threshold {
-    /// Names are all lower or all upper case, as in Fabric.
+    /// Parses the name of a log level, which must be all lower case or all upper case, as in Fabric.
     fn of_name(name: &str) -> Option<Self> {
         let lower = name.to_ascii_lowercase();
         if name != lower && name != name.to_ascii_uppercase() {
@@ -149,7 +149,7 @@ impl Threshold {
     }
 }
 
-/// Words of letters, digits and `_#-`, separated by dots.
+/// Whether `name` is a valid logger name: words of letters, digits and `_#-`, separated by dots.
 fn is_logger(name: &str) -> bool {
     let is_word = |word: &str| {
         !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'#' | b'-'))

@@ -1,10 +1,10 @@
-//! Times in the layouts of Go: `2006-01-02 15:04:05.000 MST` shows by example how a time is to look. Always UTC.
+//! Formats log times, always in UTC, by a Go layout such as `2006-01-02 15:04:05.000 MST`.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use time::OffsetDateTime;
 
-/// A layout, taken apart.
+/// A parsed Go time layout.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct TimeLayout(Vec<Part>);
 
@@ -12,7 +12,7 @@ pub(super) struct TimeLayout(Vec<Part>);
 enum Part {
     Text(String),
     Element(&'static str),
-    /// Digits of the fraction after a dot or comma; `9`s leave zeros at the end out.
+    /// The fraction of the second after a dot or comma. Go's `.000` keeps trailing zeros, and `.999` drops them.
     Fraction {
         mark: char,
         digits: usize,
@@ -21,7 +21,7 @@ enum Part {
 }
 
 impl TimeLayout {
-    /// Takes a layout apart. Whatever is not an element of Go's reference time is text, so nothing is wrong.
+    /// Parses a Go time layout. This cannot fail: whatever is not an element of Go's reference time is literal text.
     pub(super) fn new(layout: &str) -> Self {
         let mut parts: Vec<Part> = Vec::new();
         let mut rest = layout;
@@ -43,7 +43,7 @@ impl TimeLayout {
         Self(parts)
     }
 
-    /// Adds a time in this layout. Times before 1970 are 1970.
+    /// Appends `time` to `out` in this layout. A time before 1970 is written as the start of 1970.
     pub(super) fn write(&self, out: &mut String, time: SystemTime) {
         let since_epoch = time.duration_since(UNIX_EPOCH).unwrap_or_default();
         let at = OffsetDateTime::UNIX_EPOCH.saturating_add(since_epoch.try_into().unwrap_or(time::Duration::MAX));
@@ -65,7 +65,7 @@ impl TimeLayout {
     }
 }
 
-/// A fraction of seconds at the start of a layout, and its length in bytes.
+/// Parses a fraction of seconds such as `.000` at the start of `layout`. Also returns its length in bytes.
 fn fraction(layout: &str) -> Option<(Part, usize)> {
     let mark = layout.chars().next().filter(|c| matches!(c, '.' | ','))?;
     let digit = layout[1..].chars().next().filter(|c| matches!(c, '0' | '9'))?;
@@ -107,7 +107,8 @@ fn element_at(element: &str, at: OffsetDateTime) -> String {
     }
 }
 
-/// Elements of Go's reference time; of two that begin alike the longer comes first.
+/// The elements of Go's reference time that a layout may use. The first match wins, so of two that begin alike the
+/// longer comes first.
 const ELEMENTS: &[&str] = &[
     "2006", "January", "Jan", "Monday", "Mon", "MST", "Z07:00", "Z0700", "-07:00", "-0700", "-07", "_2", "01", "02",
     "03", "04", "05", "06", "15", "PM", "pm", "1", "2", "3", "4", "5",

@@ -1,4 +1,4 @@
-//! Starts a node, and runs it until its last log line.
+//! Starts a node, and runs it until a signal or a fault ends it.
 
 use std::sync::Arc;
 
@@ -20,8 +20,8 @@ use crate::tasks::spawn_blocking;
 
 /// A node before it starts.
 ///
-/// The first start wraps the panic hook. The wrapper drops one report: tokio's, of a task that finds its runtime's
-/// timers gone, as after a wait for a disk.
+/// The first start in a process wraps the panic hook, to hide one harmless panic: tokio's, when a task outlives its
+/// runtime's timers, as after a wait for a disk.
 #[must_use]
 pub struct NodeBuilder {
     config: Config,
@@ -30,12 +30,14 @@ pub struct NodeBuilder {
 
 impl NodeBuilder {
     pub fn new(mut config: Config) -> Self {
-        // A command finds the journals where they are. A node runs with them where its start moves them.
+        // The loaded settings name the folder where the journals are at present, for operators' commands. A node needs
+        // the folder to which its start moves them.
         config.journal_dir = config.journal_dir_after_start().cloned();
         Self { log: Arc::new(FixedLogSpec(config.log.clone())), config }
     }
 
-    /// Serves this as `/logspec`. Without it, the node shows the configured levels and refuses to change them.
+    /// Lets the operations endpoint read and change the log levels through `log`, at `/logspec`. Without this, the
+    /// endpoint shows the configured levels and refuses to change them.
     pub fn with_log(self, log: Arc<dyn LogSpec>) -> Self {
         Self { log, ..self }
     }
@@ -51,7 +53,7 @@ impl NodeBuilder {
             let stamp = Stamp::read(&config.data_dir)?;
             let owned = config.clone();
             begin_start_step("loading the keys and checking the folders");
-            // A token may take long to answer.
+            // Load the keys on a blocking thread, because an HSM may take long to answer.
             let node = spawn_blocking(move || Node::prepare(&owned)).await??;
             let started = node.start(&config, log, faults, shutdown).await;
             let advise =
@@ -67,18 +69,20 @@ impl NodeBuilder {
         let (faults, mut fault) = Faults::channel();
         let shutdown = CancellationToken::new();
         let _guard = shutdown.clone().drop_guard();
-        // Installed now: a supervisor may stop the node as soon as it serves, and recovery may take long.
+        // Install the signal handlers before the start: a supervisor may stop the node as soon as it serves, and the
+        // recovery from the journals may take long.
         let mut signals = StopSignals::hear(Terminal::Outlive)?;
         let disks = Disks::of(&self.config);
         let starting = watch_start(async move {
-            // That may be the space that the node is about to wait for.
+            // First resume the deletion of discarded ledgers. That may free the disk space that the node is about to
+            // wait for.
             empty_removed(&self.config.data_dir);
             services::wait_for_room(&Disks::of(&self.config), self.config.operations.as_ref()).await;
             self.open(faults, shutdown).await
         });
         let serving = async {
             if let Err(error) = starting.await {
-                // The start error may only be the consequence of a fault.
+                // If a fault was reported during the start, return that: the start's error may only be its consequence.
                 return Err(fault.try_recv().map_or(error, |fault| {
                     fault.log();
                     fault.into()
@@ -89,7 +93,7 @@ impl NodeBuilder {
                     fault.log();
                     Err(fault.into())
                 }
-                // Nothing is left that could report one.
+                // All senders are gone, so no fault can be reported any more. Wait for a stop signal.
                 None => std::future::pending().await,
             }
         };

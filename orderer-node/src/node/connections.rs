@@ -49,7 +49,8 @@ async fn accept_clients(
         let service = service.clone().called_by(|| caller_with_chain(&client.address, &certificates, binding));
         let (shutdown, trusted) = (shutdown.clone(), trusted.cloned());
         spawn(async move {
-            // A removed consenter passes the handshake for the sake of its former group.
+            // Check the certificate again. A removed consenter passes the TLS handshake, because its former group may
+            // need it, but it must not be served as a client.
             if trusted.is_none_or(|trusted| trusted.is_client(&certificates)) {
                 service.serve_connection(socket, client, shutdown).await;
             }
@@ -57,7 +58,8 @@ async fn accept_clients(
     }
 }
 
-/// The acceptor of external frontends and of block readers.
+/// The queue for accepted connections of standalone frontends, of other members' frontends, and of nodes that fetch
+/// blocks. Under load it ranks them by their certificates.
 pub(super) fn frontend_acceptor(registrar: Arc<Registrar>) -> (Acceptor, mpsc::Receiver<Accepted>) {
     let classify = move |certificate: &CertificateDer<'static>| {
         priority::of_certificate(&registrar.hosting().session_hosts(), certificate)
@@ -65,10 +67,10 @@ pub(super) fn frontend_acceptor(registrar: Arc<Registrar>) -> (Acceptor, mpsc::R
     classifying_acceptor(FRONTEND_PLACES, Arc::new(classify))
 }
 
-/// Serves the sessions of frontends in other processes. The first group is tried for each; its hello names the right
-/// one.
+/// Serves the connections of frontends in other processes, and of nodes that fetch blocks or test a new group. The
+/// first message of each connection says which of these it is, and for which group.
 pub(super) async fn serve_frontends(mut accepted: mpsc::Receiver<Accepted>, registrar: Arc<Registrar>) {
-    // Log lines about unknown peers must not crowd out those about known ones.
+    // Rate-limit the log lines about unknown callers separately, so that they cannot crowd out those about known ones.
     let (of_strangers, of_others) = (Arc::new(LogPace::default()), Arc::new(LogPace::default()));
     while let Some(Accepted { socket, peer, certificates, standing: priority }) = accepted.recv().await {
         let Some(certificate) = certificates.into_iter().next() else { continue };
@@ -85,7 +87,9 @@ pub(super) async fn serve_frontends(mut accepted: mpsc::Receiver<Accepted>, regi
             let session = async {
                 let (greeting, caller) = (Greeting::read(socket).await?, Caller::Tls(certificate));
                 match greeting.first.kind {
-                    // A trial has a deadline, and must not be cancelled while it starts a group.
+                    // A trial tests whether a new group can decide. Unlike a session, it is not cancelled when the
+                    // listener evicts its connection: it has its own deadline, and may be in the middle of starting a
+                    // group.
                     Inquiry::KIND => registrar.serve_trial(greeting, &caller).await,
                     _ => {
                         let serving = sessions::serve_among(hosts, greeting, caller, binding);
@@ -106,8 +110,9 @@ pub(super) async fn serve_frontends(mut accepted: mpsc::Receiver<Accepted>, regi
     }
 }
 
-/// The status socket. The default one is for the node's user alone, and the node goes on without it: not every file
-/// system has sockets. The path must last as long as the socket, which may be bound again.
+/// Binds the Unix socket for `status` and other operators' commands. The default socket is for the node's user alone.
+/// If it cannot be bound, the node runs without it, because not every file system supports sockets. The caller must
+/// keep the [`ShortPath`] as long as the socket, which may be bound again.
 pub(crate) fn bind_status(config: &Config) -> anyhow::Result<Option<(NamedSocket, Option<ShortPath>)>> {
     let (path, note) = (default_socket(config), socket_note(config));
     drop(fs::remove_file(&note));
@@ -123,7 +128,8 @@ pub(crate) fn bind_status(config: &Config) -> anyhow::Result<Option<(NamedSocket
         .ok())
 }
 
-/// A Unix socket at this path. One that a dead process left behind is replaced; a living one is not.
+/// Binds a Unix socket at `path`. A socket that a dead process has left there is replaced, but one that is in use is
+/// not.
 pub(crate) fn bind_unix(path: &Path, mode: Option<u32>) -> anyhow::Result<NamedSocket> {
     if let Some(parent) = path.parent() {
         private::create_folder(parent).with_context(|| format!("cannot create {}", parent.display()))?;

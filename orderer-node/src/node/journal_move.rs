@@ -15,7 +15,7 @@ use replica_host::journal::exists_in;
 use crate::config::{JournalMove, group_folders, is_same_folder, two_places};
 use crate::data_folder::journal_folder;
 
-/// The caller holds the lock of the data folder.
+/// Moves the journals as `plan` says. The caller must hold the lock of the data folder.
 ///
 /// # Errors
 /// The journals are not those of the last start, or a disk fails. No vote is lost then.
@@ -24,7 +24,7 @@ pub(super) fn run(data_dir: &Path, plan: &JournalMove) -> anyhow::Result<()> {
         .with_context(|| format!("cannot move the journals out of Consensus.WALDir ({})", plan.from.display()))
 }
 
-/// Called after each change of the disk. An error ends the move there, as a crash would.
+/// A hook for tests, called after each change of the disk. An error ends the move at that point, as a crash would.
 type AfterStep<'a> = &'a mut dyn FnMut() -> io::Result<()>;
 
 fn run_in_steps(
@@ -32,7 +32,8 @@ fn run_in_steps(
     JournalMove { from, to }: &JournalMove,
     after_step: AfterStep<'_>,
 ) -> anyhow::Result<()> {
-    // The record tells the next start that journals in both places are no contradiction.
+    // Record the old folder in the data folder first. After a crash, that record tells the next start that journals in
+    // both places are an unfinished move, and no conflict.
     journal_folder::pair(data_dir, Some(from))?;
     if let Some(to) = to {
         journal_folder::share_id(from, to)?;
@@ -71,7 +72,8 @@ fn move_journal(old: &Path, new: &Path, groups: &Path, after_step: AfterStep<'_>
     for name in &files {
         ensure!(is_copy(&old.join(name), &new.join(name))?, "two journals differ: {}", two_places(old, new, groups));
     }
-    // The start that made the copy may have ended before this.
+    // Sync the new journal's name even if an earlier start made the copy, because that start may have crashed before
+    // its sync.
     sync_parent(new)?;
     for name in &files {
         locked.remove(name)?;
@@ -79,7 +81,7 @@ fn move_journal(old: &Path, new: &Path, groups: &Path, after_step: AfterStep<'_>
     }
     locked.sync_names()?;
     drop(locked);
-    // What else is in the folder is not the node's, and stays.
+    // Remove the old folder only if it is empty. Any other files in it are not the node's, and stay.
     drop(fs::remove_file(old.join(LOCK)).and_then(|()| fs::remove_dir(old)));
     Ok(())
 }
@@ -97,13 +99,14 @@ fn copy(files: &[String], old: &Path, new: &Path, after_step: AfterStep<'_>) -> 
         after_step()?;
     }
     folder.sync_names()?;
-    // A failed start may have left the folder, and a rename replaces only an empty one.
+    // A failed start may have left the destination folder with only its lock file. Delete that file, because a rename
+    // replaces only an empty folder.
     drop(fs::remove_file(new.join(LOCK)));
     fs::rename(&draft, new)?;
     Ok(after_step()?)
 }
 
-/// The files of a journal, without its lock.
+/// The names of the files in a journal's folder, without its lock file.
 fn files_in(folder: &Path) -> anyhow::Result<Vec<String>> {
     let mut files = Vec::new();
     for name in presence::names(folder)?.into_iter().filter(|name| name != LOCK && !presence::is_foreign(name)) {

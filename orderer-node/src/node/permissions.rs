@@ -1,4 +1,4 @@
-//! Takes the access of other users from what earlier releases and Fabric's orderer have stored.
+//! Removes other users' access to the files that earlier releases and Fabric's orderer have stored.
 
 use std::path::Path;
 
@@ -8,12 +8,14 @@ use crate::config::{FabricFolders, holds_fabrics_log, holds_fabrics_snapshots, i
 use crate::data_folder::journal_folder;
 use crate::data_folder::owned::is_owned;
 
-/// For the data folder of a node or a frontend. Names that an operator has added keep their modes.
+/// Removes other users' access to the data folder of a node or a frontend. Files that an operator has added keep their
+/// modes.
 pub(crate) fn tighten_data(data_dir: &Path) {
     private::tighten(data_dir, |name| is_owned(name) || OTHER_NAMES.contains(&name) || name.starts_with("rolled-back"));
 }
 
-/// For the folders of journals, write-ahead logs and snapshots. One that holds none of these may be anybody's.
+/// Removes other users' access to the folders of our journals and of Fabric's write-ahead logs and snapshots. A folder
+/// that holds none of these is left alone, because it may belong to other software.
 pub(super) fn tighten_consensus(journal_dir: Option<&Path>, fabric: &FabricFolders) {
     for folder in [journal_dir, fabric.wal.as_deref(), fabric.snapshots.as_deref()].into_iter().flatten() {
         let is_ours = |name: &str| {
@@ -30,6 +32,7 @@ pub(super) fn tighten_consensus(journal_dir: Option<&Path>, fabric: &FabricFolde
     }
 }
 
-/// Those of a frontend, of an export that has become the data folder, and of Fabric's sample settings.
+/// Further entries of a data folder that count as ours: those of a standalone frontend, those that `orderer export`
+/// writes, and those of Fabric's sample settings.
 const OTHER_NAMES: [&str; 7] =
     ["channels", "frontend", "former-groups", "made-by-export", "wal", "snapshots", "etcdraft"];

@@ -64,7 +64,7 @@ pub(super) fn warn_of_ignored_settings(config: &Config) {
     }
 }
 
-/// Warns of values that cost nothing until a node fails.
+/// Warns of very long timeouts and checkpoint intervals. Such settings show no harm until a node fails.
 pub(super) fn warn_of_long_waits(limits: &Limits) {
     let leader = limits.request_timeout.max(limits.decision_time).saturating_mul(2);
     if leader > LONG_WAIT {
@@ -108,7 +108,8 @@ pub(crate) fn configured(service: Service, config: &Config, msp: &LocalMsp) -> S
     }
 }
 
-/// Starts the HTTP services that are configured. Returns the source of their reports.
+/// Starts the participation API, the operations endpoint and the sending of metrics, as far as they are configured.
+/// Returns the source of the node's status snapshots.
 pub(crate) async fn start(
     config: &Config,
     registrar: &Arc<Registrar>,
@@ -126,8 +127,8 @@ pub(crate) async fn start(
     Ok(observer)
 }
 
-/// Waits until the disks have enough space to start. Meanwhile the operations endpoint says why, because an orchestrator
-/// would restart a process that is silent.
+/// Waits until the disks have enough space for the start. Meanwhile a temporary operations endpoint answers probes with
+/// the reason, because an orchestrator would restart a process that does not answer.
 pub(crate) async fn wait_for_room(disks: &Disks, endpoint: Option<&HttpListener>) {
     let Some(lack) = disks.lack_at_start() else { return };
     begin_start_step("waiting for disk space");
@@ -139,7 +140,7 @@ pub(crate) async fn wait_for_room(disks: &Disks, endpoint: Option<&HttpListener>
         let server = HttpServer::bind(&endpoint.address.to_string(), tls.as_ref()).await.ok()?;
         Some(server.start(operations::routes::while_waiting("disk", reason.subscribe()), HttpLimits::default(), stop))
     };
-    // The start reports an endpoint that cannot be served.
+    // If the temporary endpoint cannot be served, wait without it. The real start reports the error later.
     let server = serving.await;
     disks.wait_for_room(&reason).await;
     drop(stopping);
@@ -172,7 +173,8 @@ fn is_open_to_network(address: SocketAddr, tls: Option<&HttpTls>) -> bool {
 const OPEN_ADMIN: &str = "the listener for osnadmin has no TLS, so whoever reaches it can remove channels: bind it to \
                           loopback, or set Admin.TLS";
 
-/// The source of this node's status snapshots.
+/// Builds the source of this node's status snapshots. It watches the expiry of `certificates`, and of those of the HTTP
+/// listeners.
 fn observer(
     config: &Config,
     status: NodeStatus,
@@ -207,7 +209,8 @@ fn warn_of_ends(certificates: &[WatchedCertificate], threshold: Duration) {
     }
 }
 
-/// Watches the certificates. Serves the operations endpoint, and sends metrics, if that is configured.
+/// Starts the task that logs expiring certificates. Also serves the operations endpoint and sends metrics to StatsD, if
+/// those are configured.
 async fn operate(
     config: &Config,
     observed: Arc<NodeObserver>,

@@ -10,7 +10,8 @@ use crate::health::renewal::WatchedCertificate;
 /// Logs when each certificate expires, then warns a week before, `threshold` before, and at its expiry. Never ends.
 pub async fn watch(certificates: impl Fn() -> Vec<WatchedCertificate>, threshold: Duration) {
     let threshold_s = i64::try_from(threshold.as_secs()).unwrap_or(i64::MAX);
-    // Keep them by name, because the authority's certificate becomes known only later.
+    // The time of the last check of each certificate. They are kept by name, because the list can grow: the TLS
+    // authority's certificate becomes known only later.
     let mut checked = BTreeMap::new();
     loop {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
@@ -29,7 +30,8 @@ pub async fn watch(certificates: impl Fn() -> Vec<WatchedCertificate>, threshold
     }
 }
 
-/// What is due for a certificate with `left_s` to go, which had `left_before_s` at the last check.
+/// The warning to log, if a certificate's remaining lifetime has just fallen below a week, `threshold_s` or zero.
+/// `left_s` seconds remain now, and `left_before_s` remained at the last check.
 fn warning(left_before_s: Option<i64>, left_s: i64, threshold_s: i64) -> Option<String> {
     let has_passed = |mark_s| left_s < mark_s && left_before_s.is_none_or(|before| before >= mark_s);
     if has_passed(0) {
@@ -42,7 +44,8 @@ fn warning(left_before_s: Option<i64>, left_s: i64, threshold_s: i64) -> Option<
     (has_passed(WEEK_S) || has_passed(threshold_s)).then(|| format!("expires within {days} days and {hours} hours"))
 }
 
-/// Fabric's name of a certificate. It does not watch those of its HTTP listeners.
+/// The name by which Fabric's log lines call a certificate. Fabric does not watch the certificates of its HTTP
+/// listeners, so those names are our own.
 fn role_of(name: &str) -> String {
     match name {
         "signing" => "enrollment".to_owned(),
@@ -58,7 +61,8 @@ fn go_time(unix_s: i64) -> String {
     prost_types::Timestamp { seconds: unix_s, nanos: 0 }.to_string().replace('T', " ").replace('Z', " +0000 UTC")
 }
 
-/// The wall clock is polled, because a timer would miss its corrections and the time that a machine is suspended.
+/// How often the expiry is checked. The wall clock is polled, because a timer would miss corrections of the clock and
+/// the time that a machine is suspended.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const HOUR_S: i64 = 3_600;
 const DAY_S: i64 = 24 * HOUR_S;

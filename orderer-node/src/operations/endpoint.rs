@@ -1,4 +1,4 @@
-//! What the operations endpoint is given to serve.
+//! The data sources of the operations endpoint: snapshots of the node, log levels and the version.
 
 use std::sync::Arc;
 
@@ -9,13 +9,13 @@ use crate::logging::LogCounts;
 
 /// What is logged, and how to change it while the node runs. The syntax is Fabric's: `info:orderer.consensus=debug`.
 pub trait LogSpec: Send + Sync + 'static {
-    /// The specification in force.
+    /// The log levels in force.
     fn spec(&self) -> String;
 
-    /// Puts another one in force.
+    /// Replaces the log levels.
     ///
     /// # Errors
-    /// Why it cannot be; the one before stays.
+    /// Says why `spec` is refused. The previous levels then stay in force.
     fn set(&self, spec: &str) -> Result<(), String>;
 
     /// How many entries were logged; zero if this log does not count them.
@@ -38,7 +38,7 @@ impl LogSpec for crate::logging::LogControl {
     }
 }
 
-/// A specification that stays as it was when the program started.
+/// Log levels that can be read but not changed.
 #[derive(Clone, Debug)]
 pub struct FixedLogSpec(pub String);
 
@@ -64,18 +64,18 @@ pub struct Version {
 /// What the endpoint serves.
 #[derive(Clone)]
 pub struct Operations {
-    /// Where snapshots come from.
+    /// The source of the node's status snapshots.
     pub observed: Arc<dyn Observed>,
-    /// Log levels.
+    /// The log levels, which `/logspec` reads and changes.
     pub log_spec: Arc<dyn LogSpec>,
     /// Served at `/version`.
     pub version: Version,
-    /// Is `/metrics` served? `Metrics.Provider: prometheus` in `orderer.yaml`.
+    /// Whether `/metrics` is served, which `Metrics.Provider: prometheus` in `orderer.yaml` asks for.
     pub has_metrics: bool,
 }
 
 impl Operations {
-    /// Tells how the node is, with the counts of its log.
+    /// A source of snapshots of the node, which include the counts of its log entries.
     pub(super) fn reporter(&self) -> Reporter<Snapshot> {
         let Self { observed, log_spec, .. } = self.clone();
         Reporter::new(Arc::new(move || Snapshot { log: log_spec.counts(), ..observed.snapshot() }))

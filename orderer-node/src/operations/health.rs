@@ -1,7 +1,7 @@
 //! The checks behind `/healthz`.
 //!
-//! An orchestrator restarts an unhealthy node, so only what a restart may cure makes it unhealthy. A quorum that is
-//! missing, or a disk that is full, does not get better by that, and makes the node [unready](super::readiness).
+//! An orchestrator restarts an unhealthy node, so only what a restart may cure makes it unhealthy. A restart cures
+//! neither a missing quorum nor a full disk, so those only make the node [unready](super::readiness).
 
 use frontend_shim::status::TokenReport;
 use serde::Serialize;
@@ -13,11 +13,11 @@ use super::snapshot::Snapshot;
 pub struct FailedCheck {
     /// The part of the node that failed.
     pub component: String,
-    /// What is the matter.
+    /// Why the check failed.
     pub reason: String,
 }
 
-/// What a restart may cure; nothing if the process is well.
+/// The failed checks of `/healthz`, which are the problems that a restart may cure. Empty if the process is healthy.
 #[must_use]
 pub fn health(snapshot: &Snapshot) -> Vec<FailedCheck> {
     let served = snapshot.node.client_side.channels.iter().filter(|channel| channel.state == "errored");

@@ -1,4 +1,4 @@
-//! The figures that only the metrics show, beside those of the status report.
+//! The figures that appear in the metrics but not in the status report.
 
 use fabric_channel::ConsensusType;
 use frontend_shim::channels::Channel;
@@ -10,16 +10,16 @@ use replica_host::replica::observation::ProtocolFigures;
 use crate::groups::hosting::HostedGroup;
 use crate::status::NodeStatus;
 
-/// All measurements at one moment.
+/// The figures that only the metrics show, at one moment.
 #[derive(Clone, Debug, Default)]
 pub struct Measurements {
     /// The gRPC calls of clients, by method.
     pub calls: Vec<CallSnapshot>,
-    /// The streams of clients, by the limit that applies to them.
+    /// The counts of clients' streams, for each limit of `General.Limits.Concurrency`.
     pub pools: Vec<PoolSnapshot>,
-    /// The channels served.
+    /// The figures of each channel that this node serves.
     pub channels: Vec<ChannelMeasurements>,
-    /// The groups hosted.
+    /// The figures of each ordering group that runs at this node.
     pub groups: Vec<GroupMeasurements>,
 }
 
@@ -30,9 +30,9 @@ pub struct ChannelMeasurements {
     pub channel: String,
     /// Whether its consensus type is `etcdraft`, and not `BFT`.
     pub is_etcdraft: bool,
-    /// Blocks stored.
+    /// The number of blocks in the channel's ledger.
     pub height: u64,
-    /// The blocks that this node has cut.
+    /// Counts and times of the blocks that this node has cut.
     pub production: ProductionSnapshot,
     /// How long the ledger took to store each block.
     pub store_time: Distribution,
@@ -43,9 +43,9 @@ pub struct ChannelMeasurements {
 pub struct GroupMeasurements {
     /// The group's id, hexadecimal.
     pub group: String,
-    /// The last regency that has begun here.
+    /// The last regency (a leader's period, PBFT's view) whose leader change has completed at this node.
     pub regency_begun: u64,
-    /// Latencies and counts of its replica.
+    /// Latencies and counts of this node's replica in the group.
     pub protocol: ProtocolFigures,
     /// The figures of the group's journal.
     pub journal: DiskFigures,

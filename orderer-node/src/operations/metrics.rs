@@ -1,8 +1,8 @@
 //! Renders the metrics in the text format of Prometheus.
 //!
-//! Names and labels are Fabric's where the meaning is the same, so that dashboards and alerts go on to work; what
-//! Fabric's orderer does not tell begins with `ordering_`. Labels of channels are those of channels joined here, labels
-//! of nodes those of consenters, so there is a bound on every family.
+//! Names and labels are Fabric's where the meaning is the same, so that existing dashboards and alerts keep working.
+//! Metrics that Fabric's orderer does not have begin with `ordering_`. Labels name only joined channels and their
+//! consenters, so every metric has a bounded number of series.
 
 mod calls;
 mod channels;
@@ -21,13 +21,13 @@ mod surroundings;
 use self::families::Families;
 use super::snapshot::Snapshot;
 
-/// All families at the moment of the snapshot, as Prometheus reads them.
+/// All metrics of a snapshot, in the text format of Prometheus.
 #[must_use]
 pub fn render(snapshot: &Snapshot) -> String {
     families(snapshot).into_text()
 }
 
-/// All families at the moment of the snapshot.
+/// Collects all metric families from a snapshot of the node.
 pub(super) fn families(snapshot: &Snapshot) -> Families {
     let mut families = Families::default();
     surroundings::render(&mut families, snapshot);

@@ -11,10 +11,10 @@ use super::snapshot::Snapshot;
 use crate::disk_space::DiskSpace;
 use crate::status::{CertificateEnd, Component};
 
-/// The page: it asks for `status.json` every other second.
+/// The HTML of the status page, which requests `status.json` every two seconds.
 pub(super) const PAGE: &str = include_str!("page.html");
 
-/// What the page shows.
+/// The content of `status.json`, which the status page shows.
 #[derive(Serialize)]
 pub(super) struct Told {
     time: String,
@@ -22,7 +22,8 @@ pub(super) struct Told {
     failed_checks: Vec<FailedCheck>,
     /// Does `/readyz` answer 200?
     is_ready: bool,
-    /// Does `/readyz?all` too? What only that finds wrong with a node that has channels is among the warnings.
+    /// Whether `/readyz?all` answers 200 too. If only that check fails on a node that has channels, the report's
+    /// warnings say why.
     is_fully_ready: bool,
     components: Vec<Component>,
     participation: Vec<Participation>,
@@ -32,7 +33,7 @@ pub(super) struct Told {
     report: StatusReport,
 }
 
-/// What the page shows of a snapshot.
+/// Builds the content of `status.json` from a snapshot of the node.
 pub(super) fn told(snapshot: Snapshot) -> Told {
     let (is_ready, components) = Question::Any.answer(&snapshot);
     Told {

@@ -1,7 +1,7 @@
 //! The answers of `/readyz` and `/ok-to-stop` (docs/monitoring.md#readiness).
 //!
-//! They are views of the verdicts on the node's channels. A load balancer asks whether the node is of any use to
-//! clients, so one stuck channel does not fail that question. An operator who has started a node asks for all
+//! They are derived from whether the node serves each of its channels. A load balancer asks whether the node is of any
+//! use to clients, so one stuck channel does not fail that question. An operator who has started a node asks for all
 //! channels.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,19 +10,20 @@ use super::snapshot::Snapshot;
 use crate::status::sections::NO_CHANNEL;
 use crate::status::{Component, GroupReport, Omission, OrderingReport, ServiceReport, short};
 
-/// What `/readyz` is asked.
+/// What a request to `/readyz` asks, according to its query string.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Question {
-    /// May clients be sent here?
+    /// No parameter: may a load balancer send clients to this node?
     Any,
-    /// Does the node do its work in all its channels?
+    /// `?all`: does the node serve or follow all its channels, with nothing left for the operator to do?
     All,
-    /// Does the node do its work in these channels?
+    /// `?channel=NAME`, once or several times: does the node serve or follow these channels?
     Channels(BTreeSet<String>),
 }
 
 impl Question {
-    /// Other parameters are ignored. The name of a channel has nothing to escape.
+    /// Parses the query string of `/readyz`. Unknown parameters are ignored. Nothing is URL-decoded, because channel
+    /// names have no characters that need escaping.
     pub(super) fn of(query: &str) -> Self {
         let named: BTreeSet<String> =
             pairs(query).filter(|(key, _)| *key == "channel").map(|(_, name)| name.to_owned()).collect();
@@ -33,12 +34,14 @@ impl Question {
         }
     }
 
-    /// The answer, and the parts that it rests on.
+    /// Returns whether the node is ready in the sense of this question, and the state of the components that the answer
+    /// lists.
     pub(super) fn answer(&self, snapshot: &Snapshot) -> (bool, Vec<Component>) {
         let node = &snapshot.node;
         let are_ready = |parts: &[Component]| parts.iter().all(|part| part.ready);
         let (mut parts, refused) = (common_parts(snapshot), &node.refused_by_peers);
-        // The question for all channels lists the omissions, which include these refusals or a graver fault.
+        // Mark the channels whose peers refuse this node's TLS certificate. `?all` need not, because below it lists
+        // everything that the operator has to do, which includes these refusals or a graver fault.
         if *self != Self::All {
             add_to_channels(&mut parts, refused.iter().map(|(id, why)| (id, why.as_str())));
         } else {
@@ -46,18 +49,20 @@ impl Question {
         }
         let not_joined = |part: String, why: &str| Component::new(part, vec![why.to_owned()]);
         match self {
-            // A node without channels is ready: deployments may wait for an empty node before they join it to any.
+            // A standalone frontend without channels is not ready. A node without channels is: deployments may wait for
+            // an empty node before they join it to any.
             Self::Any if node.is_frontend_without_channel() => {
                 parts.push(not_joined(CHANNELS.to_owned(), NO_CHANNEL));
             }
             Self::Any => {
                 return (token(snapshot).is_none_or(|it| it.ready) && is_of_use(&node.services, refused), parts);
             }
-            // A node that has lost its disk has no channel that could be unready.
+            // A node without channels fails `?all`. Otherwise one that has lost its disk would pass, since it has no
+            // channel that could be unready.
             Self::All if snapshot.channels.is_empty() => {
                 parts.push(not_joined(CHANNELS.to_owned(), "no channel is joined"));
             }
-            // Omissions keep no client away, but they must stop a rolling restart.
+            // What the operator has still to do for a channel keeps no client away, but it must stop a rolling restart.
             Self::All => add_to_channels(&mut parts, node.omissions.iter().map(|(id, it)| (id, it.text()))),
             Self::Channels(names) => {
                 let part = |name: String| {
@@ -87,7 +92,7 @@ pub fn readiness(snapshot: &Snapshot) -> Vec<Component> {
     Question::Any.answer(snapshot).1
 }
 
-/// What every answer begins with.
+/// The components that `/readyz` starts from, whatever it is asked: the disk, the HSM, each group and each channel.
 fn common_parts(snapshot: &Snapshot) -> Vec<Component> {
     let services: BTreeMap<&str, &ServiceReport> =
         snapshot.node.services.iter().map(|it| (it.channel.as_str(), it)).collect();
@@ -102,14 +107,16 @@ fn common_parts(snapshot: &Snapshot) -> Vec<Component> {
     [disk(snapshot)].into_iter().chain(token(snapshot)).chain(groups).chain(channels).collect()
 }
 
-/// For each channel, whether it would go on without this node.
+/// The components of `/ok-to-stop`: for each channel, whether it would go on without this node, and if not, why.
 pub(super) fn needs(snapshot: &Snapshot, query: &str) -> Vec<Component> {
     let (node, may_pause) = (&snapshot.node, is_set(query, "may-pause"));
-    // The node votes in the group of a channel that it lacks, and cannot tell whether that channel counts on it.
+    // Begin with the channels for which the operator still has something to do. The node may vote in the group of a
+    // channel that it lacks, and cannot tell whether that channel counts on it.
     let mut needs: BTreeMap<_, _> = node.omissions.iter().map(|(id, it)| (id, Some(it.text().to_owned()))).collect();
     for ServiceReport { channel, need, is_always_needed, .. } in &node.services {
         let (flawed, rejoining) = match node.omissions.get(channel) {
-            // The node cannot tell whether the others have the same flaw, and then none of them would come back.
+            // A damaged journal forbids a stop. The node cannot tell whether the other members have the same damage,
+            // and then none of them would come back.
             Some(Omission::FlawedJournal(why)) => (Some(why), None),
             Some(Omission::Rejoining(why)) => (None, Some(why)),
             Some(Omission::Other(_)) | None => (None, None),
@@ -121,8 +128,9 @@ pub(super) fn needs(snapshot: &Snapshot, query: &str) -> Vec<Component> {
     needs.into_iter().map(|(id, need)| Component::new(format!("channel {id}"), Vec::from_iter(need))).collect()
 }
 
-/// The parts as `/readyz?all` finds them, and those that it lists only while they are unready. A StatsD server would
-/// otherwise keep their last value beyond the restart that has cured them.
+/// The components of `/readyz?all`, for the metric `ordering_ready`. Those that `/readyz` lists only while they are
+/// unready are always included. A StatsD server would otherwise keep their last value beyond the restart that has cured
+/// them.
 pub(super) fn full_readiness(snapshot: &Snapshot) -> Vec<Component> {
     let (_, mut parts) = Question::All.answer(snapshot);
     for name in [CHANGES, CHANNELS] {
@@ -133,7 +141,7 @@ pub(super) fn full_readiness(snapshot: &Snapshot) -> Vec<Component> {
     parts
 }
 
-/// Gives each of these channels its reason, unless the channel is unready already.
+/// Marks each channel in `reasons` as unready for its reason. A channel that is unready already keeps its own reason.
 fn add_to_channels<'a>(parts: &mut Vec<Component>, reasons: impl Iterator<Item = (&'a String, &'a str)>) {
     for (channel, reason) in reasons {
         let part = Component::new(format!("channel {channel}"), vec![reason.to_owned()]);
@@ -145,16 +153,18 @@ fn add_to_channels<'a>(parts: &mut Vec<Component>, reasons: impl Iterator<Item =
     }
 }
 
-/// A node that is still returning is kept from clients, so that a rolling restart waits for it. The restart also ends at
-/// a node that peers have `refused`, although it orders: after the last such node, they would get no blocks.
+/// Whether a load balancer should send clients here. Not while the node is still coming back into any channel, so that
+/// a rolling restart waits for it. A channel whose peers have `refused` this node's TLS certificate does not count,
+/// although the node orders it. That halts a rolling restart too: after the last such node, peers would get no blocks.
 fn is_of_use(services: &[ServiceReport], refused: &BTreeMap<String, String>) -> bool {
     let has_clients = |service: &ServiceReport| service.takes_envelopes() && !refused.contains_key(&service.channel);
     let has_work = services.iter().any(has_clients) || services.iter().all(ServiceReport::is_of_plain_follower);
     has_work && !services.iter().any(|service| service.is_returning)
 }
 
-/// An early warning, which keeps no client away: the disks of all nodes fill alike. Once a full or hung disk keeps a node
-/// from its work, its verdicts say so.
+/// The component `disk`, which is unready if space or inodes run low. It is an early warning and keeps no client away,
+/// because the disks of all nodes fill alike. Once a full or hung disk stops the node's work, its channels become
+/// unready.
 fn disk(snapshot: &Snapshot) -> Component {
     let least = snapshot.disk_free_min_bytes;
     let disks = [(snapshot.disk, ""), (snapshot.journal_disk, " for the journals")];
@@ -169,8 +179,8 @@ fn disk(snapshot: &Snapshot) -> Component {
     Component::new("disk".to_owned(), snapshot.node.disk_fault.clone().into_iter().chain(few).collect())
 }
 
-/// The part for joins, removals and moves. It is listed only while they are held up.
-/// That keeps no client away: the channels that need no change go on.
+/// The component `changes`, which is listed only while joins, removals and moves of channels are held up. That keeps no
+/// client away: the channels that need no change go on.
 fn changes(snapshot: &Snapshot) -> Option<Component> {
     Some(Component::new(CHANGES.to_owned(), vec![snapshot.node.hold_up.clone()?]))
 }
@@ -180,7 +190,7 @@ fn token(snapshot: &Snapshot) -> Option<Component> {
     Some(Component::new(format!("token {}", token.label), Vec::from_iter(token.failure.clone())))
 }
 
-/// The state of the replica of a group that serves no channel.
+/// Why a group that serves no channel is unready, judged by the state of this node's replica.
 fn group_reasons(group: &GroupReport) -> Vec<String> {
     let ordering = &group.ordering;
     let mut reasons = Vec::new();
@@ -190,7 +200,8 @@ fn group_reasons(group: &GroupReport) -> Vec<String> {
         let refusals = group.mesh.iter().filter_map(|peer| Some((&peer.address, peer.refused.as_ref()?)));
         reasons.extend(refusals.map(|(address, why)| format!("the node at {address} refuses the link: {why}")));
     }
-    // Nobody can readmit a lone member, or needs it for a channel that has left. Its other channels say so themselves.
+    // Do not report that a group's only member does not vote. Nobody can readmit it, nobody needs it for a channel that
+    // has left the group, and its other channels report the problem themselves.
     if ordering.is_silent && ordering.replicas > 1 {
         reasons.push("it does not vote yet: it is new to the group, or has no journal of it".to_owned());
     }
@@ -207,15 +218,16 @@ fn group_reasons(group: &GroupReport) -> Vec<String> {
     reasons
 }
 
-/// A group without requests is idle and well.
+/// Reports that nothing has been ordered for too long while requests wait. A group without requests is idle, which is
+/// no problem.
 fn standstill(ordering: &OrderingReport) -> Option<String> {
     let still_ms = ordering.pending_age_ms?.min(ordering.progress_age_ms.unwrap_or(u64::MAX));
     let is_overdue = u128::from(still_ms) > channel_life::serving::OVERDUE.as_millis();
     is_overdue.then(|| format!("nothing was ordered for {} s while requests wait", still_ms / 1000))
 }
 
-/// The part that stands for the joins, removals and moves.
+/// The name of the readiness component that stands for the joins, removals and moves of channels.
 const CHANGES: &str = "changes";
 
-/// The part that stands for all channels, if there is none to name.
+/// The name of the readiness component that is listed if the process has no channel.
 const CHANNELS: &str = "channels";

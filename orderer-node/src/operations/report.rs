@@ -1,4 +1,5 @@
-//! The report of a node with what is around it, as the Unix socket serves it to the `status` command.
+//! The report that the status socket serves to the `status` command: the node's own report, with its readiness,
+//! channels, certificates and disk.
 
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -18,7 +19,7 @@ use super::snapshot::{NodeObserver, Observed as _, Snapshot};
 use crate::channel_table::info::{ChannelStatus, ConsensusRelation};
 use crate::status::CertificateEnd;
 
-/// What a channel is to the node.
+/// This node's role, status and height in one channel, as the participation API reports them.
 #[derive(Serialize)]
 pub(super) struct Participation {
     name: String,
@@ -40,7 +41,7 @@ impl Snapshot {
             ("disk", serde_json::to_value(self.disk)),
         ];
         let mut report = self.node.into_status_report();
-        // A report must not fail for one part of it.
+        // Leave out a section that cannot be serialised, instead of failing the whole report.
         let added = added.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value.ok()?)));
         report.sections.extend(added);
         report
@@ -48,7 +49,8 @@ impl Snapshot {
 }
 
 impl NodeObserver {
-    /// Answers on the status socket for as long as the node lives, there also what these routes answer.
+    /// Serves the status report, `/readyz` and the routes in `others` on the node's Unix socket, for as long as the
+    /// node lives.
     pub(crate) async fn serve_status(self: Arc<Self>, socket: UnixListener, others: Router) {
         let observer = Arc::clone(&self);
         let snapshots = Reporter::new(Arc::new(move || observer.snapshot()));
@@ -60,7 +62,8 @@ impl NodeObserver {
     }
 }
 
-/// The question of the operations endpoint, answered as commands are: 200, or 409 with a reason on each line.
+/// Answers `/readyz` on the status socket, in the form that operators' commands expect: 200, or 409 with one reason on
+/// each line.
 async fn on_readyz(State(snapshots): State<Reporter<Snapshot>>, uri: Uri) -> (StatusCode, String) {
     let snapshot = match snapshots.report().await {
         Ok(snapshot) => snapshot,

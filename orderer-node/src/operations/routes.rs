@@ -22,7 +22,7 @@ use super::{health, metrics, page};
 use crate::http_server::{read_body, require_certificate};
 use crate::status::Component;
 
-/// The endpoint as a router.
+/// The routes of the operations endpoint.
 pub fn router(operations: Operations) -> Router {
     let mut protected = Router::new()
         .route("/logspec", any(on_logspec))
@@ -44,7 +44,8 @@ pub fn router(operations: Operations) -> Router {
 
 type Snapshots = Extension<Reporter<Snapshot>>;
 
-/// The endpoint of a process that waits for something which no restart brings.
+/// The operations endpoint of a process whose start waits for something that a restart would not bring, such as disk
+/// space. `/healthz` answers 200, and every other path 503 with the `reason`.
 pub(crate) fn while_waiting(component: &'static str, reason: watch::Receiver<String>) -> Router {
     let time = || rfc3339(SystemTime::now());
     let healthy =
@@ -92,7 +93,8 @@ async fn on_readyz(snapshots: Snapshots, uri: Uri) -> Result<Response, NoReport>
     Ok(uncached((code, Json(Readiness { status, time: rfc3339(snapshot.time), components }))))
 }
 
-/// This question has its own path, because earlier releases would ignore a parameter of `/readyz` and say yes.
+/// Answers whether this node can be stopped without halting a channel. The question has its own path, because earlier
+/// releases would ignore a parameter of `/readyz` and say yes.
 async fn on_ok_to_stop(snapshots: Snapshots, uri: Uri) -> Result<Response, NoReport> {
     let snapshot = snapshots.report().await?;
     let components = needs(&snapshot, uri.query().unwrap_or_default());
@@ -100,7 +102,7 @@ async fn on_ok_to_stop(snapshots: Snapshots, uri: Uri) -> Result<Response, NoRep
     Ok(uncached((code, Json(Readiness { status, time: rfc3339(snapshot.time), components }))))
 }
 
-/// Fabric answers other methods with 400.
+/// Answers `/version`. As in Fabric, any method other than GET gets 400.
 async fn on_version(State(operations): State<Operations>, method: Method) -> Response {
     #[derive(Serialize)]
     struct Told {
@@ -145,7 +147,7 @@ async fn on_status(snapshots: Snapshots) -> Result<Response, NoReport> {
     Ok(uncached(Json(page::told(snapshots.report().await?))))
 }
 
-/// One self-contained file. The content security policy forbids loading anything else.
+/// Serves the status page, which is one self-contained file. The content security policy forbids loading anything else.
 async fn on_page() -> Response {
     let policy = "default-src 'none'; style-src 'unsafe-inline'; script-src 'unsafe-inline'; connect-src 'self'";
     uncached(([("content-security-policy", policy)], Html(page::PAGE)))

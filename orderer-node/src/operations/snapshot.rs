@@ -14,32 +14,33 @@ use crate::logging::LogCounts;
 use crate::operations::measurements::Measurements;
 use crate::status::{NodeReport, NodeStatus, WatchedCertificate};
 
-/// A node at one moment.
+/// The state of a node at one moment.
 #[derive(Clone, Debug)]
 pub struct Snapshot {
-    /// When it was taken.
+    /// When the snapshot was taken.
     pub time: SystemTime,
     /// When the node started.
     pub started: SystemTime,
     /// The node's status report.
     pub node: NodeReport,
-    /// What only the metrics show.
+    /// The figures that appear in the metrics but not in the status report.
     pub measurements: Measurements,
-    /// What its channels are to it. Labels of channels come from here and from the report only, never from clients.
+    /// The node's role and status in each channel. The metrics' channel labels come only from here and from `node`,
+    /// never from what clients send.
     pub channels: Vec<ChannelInfo>,
     /// The certificates of this process.
     pub certificates: Vec<WatchedCertificate>,
-    /// The certificates of the consenters of its channels.
+    /// The certificates of the consenters of the node's channels.
     pub consenter_certificates: Vec<ConsenterCertificate>,
-    /// The disk with its data folder, if the system tells.
+    /// The space on the disk with the data folder, if the system reports it.
     pub disk: Option<DiskSpace>,
-    /// The disk with its journals, if it is another one.
+    /// The space on the disk with the journals, if that is not the data folder's disk.
     pub journal_disk: Option<DiskSpace>,
-    /// What the process takes of the machine, if the system tells.
+    /// The memory and the open files of the process, if the system reports them.
     pub process: Option<ProcessFigures>,
-    /// The counts of its log entries.
+    /// The counts of the node's log entries.
     pub log: LogCounts,
-    /// The node is not ready with less than so many bytes free.
+    /// With fewer free bytes than this, the component `disk` of `/readyz` is unready.
     pub disk_free_min_bytes: u64,
 }
 
@@ -50,20 +51,20 @@ pub struct ConsenterCertificate {
     pub channel: String,
     /// The consenter's id.
     pub consenter: u32,
-    /// `identity`, `client_tls` or `server_tls`.
+    /// Which of the consenter's certificates it is: `identity`, `client_tls` or `server_tls`.
     pub kind: &'static str,
-    /// When it ends, in seconds since 1970.
+    /// When the certificate expires, in seconds since 1970.
     pub not_after_unix_s: i64,
 }
 
-/// What a process takes of its machine.
+/// The memory and the file descriptors that a process uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ProcessFigures {
-    /// Bytes of memory in use.
+    /// Bytes of resident memory.
     pub resident_bytes: u64,
     /// Files and sockets open.
     pub open_files: u64,
-    /// How many may be open.
+    /// The limit on open files and sockets.
     pub open_files_max: u64,
     /// Bytes of address space in use.
     pub virtual_bytes: u64,
@@ -90,12 +91,12 @@ pub trait Observed: Send + Sync + 'static {
     fn snapshot(&self) -> Snapshot;
 }
 
-/// What is around a node and matters to its operator.
+/// The folders and certificates of a node that the operations endpoint monitors.
 #[derive(Clone, Debug)]
 pub struct Surroundings {
-    /// Ledgers are below this folder.
+    /// The data folder, which holds the ledgers.
     pub data_dir: PathBuf,
-    /// Journals are below this one, if not below the other.
+    /// The folder of the journals, if they are not in `data_dir`.
     pub journal_dir: Option<PathBuf>,
     /// See [`Snapshot::disk_free_min_bytes`].
     pub disk_free_min_bytes: u64,
@@ -103,7 +104,7 @@ pub struct Surroundings {
     pub certificates: Vec<WatchedCertificate>,
 }
 
-/// A running node.
+/// Takes the snapshots of a running node.
 pub(crate) struct NodeObserver {
     status: NodeStatus,
     surroundings: Surroundings,
@@ -111,14 +112,15 @@ pub(crate) struct NodeObserver {
 }
 
 impl Surroundings {
-    /// Bytes free below which a node is not ready, unless the configuration says something else.
+    /// The value of `disk_free_min_bytes` with which nodes and frontends run. No setting changes it.
     pub const DISK_FREE_MIN_BYTES: u64 = 1 << 30;
 
     fn disk(&self) -> Option<DiskSpace> {
         DiskSpace::of(&self.data_dir)
     }
 
-    /// Space that is unknown must not pass for enough.
+    /// An error text if the free space of the data folder or of the journals cannot be determined. Unknown space must
+    /// not pass for enough.
     fn disk_fault(&self) -> Option<String> {
         let journal_dir = self.journal_dir.iter().filter(|dir| presence::may_exist(dir));
         std::iter::once(&self.data_dir).chain(journal_dir).find_map(|dir| {
@@ -127,7 +129,8 @@ impl Surroundings {
         })
     }
 
-    /// The folder of the journals is made with the first channel.
+    /// The space on the journals' disk, if that is not the data folder's disk. `None` also while the journals' folder
+    /// does not exist, which may last until the first channel is joined.
     fn journal_disk(&self) -> Option<DiskSpace> {
         let journal_dir = self.journal_dir.as_ref()?;
         let device = |path: &Path| Some(std::fs::metadata(path).ok()?.dev());
@@ -137,12 +140,12 @@ impl Surroundings {
 }
 
 impl NodeObserver {
-    /// Observes a node from now on.
+    /// Creates the observer. The time of this call counts as the node's start.
     pub(crate) fn new(status: NodeStatus, surroundings: Surroundings) -> Self {
         Self { status, surroundings, started: SystemTime::now() }
     }
 
-    /// The certificates that the node uses.
+    /// The certificates that the node uses at present, after any renewals.
     pub(crate) fn certificates(&self) -> Vec<WatchedCertificate> {
         self.status.health.renewals.renewed(&self.surroundings.certificates)
     }
@@ -183,7 +186,7 @@ impl Observed for NodeObserver {
             disk: self.surroundings.disk(),
             journal_disk: self.surroundings.journal_disk(),
             process: ProcessFigures::own(),
-            // The owner of the log fills these in.
+            // `Operations::reporter` fills in the log's counts.
             log: LogCounts::default(),
             disk_free_min_bytes: self.surroundings.disk_free_min_bytes,
         }
@@ -191,7 +194,7 @@ impl Observed for NodeObserver {
 }
 
 impl Snapshot {
-    /// Seconds from now until a certificate ends; negative if it has.
+    /// Seconds from the time of the snapshot until a certificate expires. Negative if it has expired.
     #[must_use]
     pub fn seconds_until(&self, not_after_unix_s: i64) -> i64 {
         let now = self.time.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());

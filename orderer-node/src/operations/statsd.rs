@@ -18,8 +18,8 @@ use super::metrics;
 use super::metrics::families::Families;
 use crate::config::{Statsd, StatsdNetwork};
 
-/// Sends all metrics at each interval until `stop`. A server that cannot be reached is tried again at the next; the log
-/// says so once.
+/// Sends all metrics to the StatsD server at each interval, until `stop` is cancelled. A server that cannot be reached
+/// is tried again at the next interval, and the outage is logged once.
 pub async fn push(settings: Statsd, operations: Operations, stop: CancellationToken) {
     let (snapshots, mut ticks) = (operations.reporter(), tokio::time::interval(settings.write_interval));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -81,7 +81,7 @@ async fn send(settings: &Statsd, connection: &mut Option<TcpStream>, lines: &[St
     }
 }
 
-/// Lines put together, as many as fit into a packet of an ordinary network. A single longer one goes alone.
+/// Packs lines into UDP datagrams of at most [`DATAGRAM_BYTES_MAX`]. A longer line gets a datagram of its own.
 fn datagrams(lines: &[String]) -> Vec<String> {
     let mut datagrams: Vec<String> = Vec::new();
     for line in lines {
@@ -97,17 +97,17 @@ fn dotted(prefix: &str) -> String {
     if prefix.is_empty() || prefix.ends_with('.') { prefix.to_owned() } else { format!("{prefix}.") }
 }
 
-/// What the server has been sent.
+/// What has been sent to the StatsD server, as far as the next report depends on it.
 #[derive(Debug, Default)]
 struct Told {
-    /// The last values of all counters.
+    /// The last value of each counter, from which the next increment is computed.
     counters: BTreeMap<String, f64>,
-    /// The series of [`ASSURANCES`], each with the value that it gets when it ends.
+    /// The series of the gauges in [`ASSURANCES`] that were last sent, each with the value to send once it disappears.
     assurances: BTreeMap<String, u8>,
 }
 
 impl Told {
-    /// The lines to send now, each with its newline.
+    /// The StatsD lines for the current metrics, each with its newline. Records what they report for the next call.
     fn lines(&mut self, families: &Families, prefix: &str) -> Vec<String> {
         let prefix = dotted(prefix);
         let (mut lines, mut now, mut assurances) = (Vec::new(), BTreeMap::new(), BTreeMap::<String, u8>::new());
@@ -121,7 +121,8 @@ impl Told {
                         assurances.extend(metrics.iter().map(|metric| (name(metric), *last)));
                     }
                     if family.name() == VERSION {
-                        // Fabric's name has no namespace. The first release gave it one, so both are sent.
+                        // Fabric sends `fabric_version` without a dot. Release 0.1.0 sent it as `fabric.version`, so
+                        // both names are sent.
                         let each = metrics.iter().map(|metric| with_labels(VERSION.to_owned(), metric));
                         lines.extend(each.map(|name| format!("{prefix}{name}:1|g\n")));
                     }
@@ -147,18 +148,20 @@ impl Told {
         }
         let ended = self.assurances.iter().filter(|(name, _)| !assurances.contains_key(name.as_str()));
         lines.extend(ended.map(|(name, last)| format!("{name}:{last}|g\n")));
-        // What is not there any more is forgotten.
+        // Remember only the series that still exist, so that the maps do not grow.
         *self = Self { counters: now, assurances };
         lines
     }
 
-    /// A node that cannot report on itself assures nothing, as `/healthz` and `/readyz` answer then.
+    /// The lines to send if no snapshot of the node can be taken. They set the gauges for health, readiness and open
+    /// channels to 0, since `/healthz` and `/readyz` fail then too.
     fn lines_without_report(&self, prefix: &str) -> Vec<String> {
         let healthy = format!("{}ordering.healthy", dotted(prefix));
         self.assurances.keys().chain([&healthy]).map(|name| format!("{name}:0|g\n")).collect()
     }
 
-    /// By how much a series has grown since the server was told of it. One that fell has begun again.
+    /// How much a counter has grown since the last report. Also stores its `value` in `now`. A counter that has fallen
+    /// has restarted from zero.
     fn grown(&self, now: &mut BTreeMap<String, f64>, series: String, value: f64) -> f64 {
         let before = self.counters.get(&series).copied().filter(|before| *before <= value).unwrap_or(0.0);
         now.insert(series, value);
@@ -175,7 +178,7 @@ fn sum_and_count(kind: MetricType, metric: &Metric) -> (f64, u64) {
     }
 }
 
-/// Fabric writes the parts of a name with dots, and the values of labels behind it.
+/// The StatsD name of a series. As in Fabric, dots separate the namespace, the name and each label value.
 fn name_of(family: &str, metric: &Metric) -> String {
     let found = NAMESPACES.iter().find_map(|namespace| {
         let rest = family.strip_prefix(namespace)?.strip_prefix('_')?;
@@ -192,18 +195,20 @@ fn with_labels(mut name: String, metric: &Metric) -> String {
     name
 }
 
-/// Namespaces of Fabric that have two parts; the others are what comes before the first underscore.
+/// Fabric's metric namespaces that have two parts. Any other metric's namespace is what comes before its first
+/// underscore.
 const NAMESPACES: [&str; 7] =
     ["cluster_comm", "consensus_BFT", "consensus_etcdraft", "consensus_smartbft", "go_mem", "grpc_comm", "grpc_server"];
 
-/// Gauges that say that all is well. A server keeps the last value, so a series that ends gets the one given here: a
-/// channel that is gone is not served, and a part that is gone keeps no node from being ready.
+/// Gauges that report that all is well, each with the value to send when one of its series disappears. A StatsD server
+/// keeps the last value for ever. So a channel that is gone gets 0, as not served, and a readiness component that is
+/// gone gets 1, as no obstacle.
 const ASSURANCES: [(&str, u8); 3] =
     [("ordering_channel_open", 0), ("ordering_channel_serving", 0), ("ordering_ready", 1)];
 
 const VERSION: &str = "fabric_version";
 
-/// What a packet of Ethernet has space for, with IPv6 and UDP in it.
+/// The most payload that fits into one Ethernet packet, after the headers of IPv6 and UDP.
 const DATAGRAM_BYTES_MAX: usize = 1432;
 
 #[cfg(test)]

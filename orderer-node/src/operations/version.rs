@@ -1,9 +1,9 @@
-//! What this program is: version, commit, platform.
+//! The version, commit and platform of this build.
 
 /// The version of the workspace.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// The commit it was built from: as the builder says in `ORDERER_COMMIT_SHA`, or as git does.
+/// The commit that this program was built from: `ORDERER_COMMIT_SHA` if that was set for the build, or else git's.
 pub const COMMIT: &str = env!("BUILT_COMMIT");
 
 /// The version and the commit, as `--version` shows them.

@@ -1,10 +1,10 @@
-//! Tells of a disk that does not answer.
+//! Reports a disk operation that hangs.
 
 use std::time::Duration;
 
 use crate::runtime::disk_wait;
 
-/// Names the file for which this process has waited too long.
+/// Describes the disk operation for which this process has been waiting longer than [`DISK_WAIT_MAX`], if any.
 pub(crate) fn hung_disk() -> Option<String> {
     disk_wait(DISK_WAIT_MAX)
 }

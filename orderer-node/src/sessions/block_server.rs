@@ -29,7 +29,7 @@ use crate::execution::joined::JoinedChannel;
 use crate::sessions::rights::{Reader, Right};
 use crate::tasks::spawn_blocking;
 
-/// Serves a reader until either side closes the connection.
+/// Serves blocks to a node that is catching up, until either side closes the connection.
 pub(crate) async fn serve<R, W>(
     host: Option<&SessionHost>,
     read: Read,
@@ -56,7 +56,7 @@ where
     Err(refuse(&mut writer, refusal).await)
 }
 
-/// Sends the reader the reason for the refusal, best effort.
+/// Tries to tell the node that asked for blocks why it is refused.
 async fn refuse<W: AsyncWrite + Unpin>(writer: &mut FrameWriter<W>, reason: String) -> SessionEnd {
     let telling = async {
         writer.write_frame(Told::Refused(reason.clone()).encode()).await?;
@@ -82,7 +82,7 @@ impl<W: AsyncWrite + Unpin> ReaderSession<'_, W> {
             answered = self.answer(reader) => answered?,
             () = replica.closed() => return Ok(()),
         }
-        // The reader may be gone for good.
+        // Ignore a failure to close the connection cleanly: the other node may be gone for good.
         let _ = timeout(READER_STALLED_MAX, self.writer.shutdown()).await;
         Ok(())
     }
@@ -117,7 +117,8 @@ impl<W: AsyncWrite + Unpin> ReaderSession<'_, W> {
                 return Ok(Err(why));
             }
             let read = reading(&joined.ledger)?;
-            // Checked again, because the block that removes the caller may be among those read.
+            // Check the caller's right again, because the config block that removes it may be among the blocks just
+            // read.
             Ok(check(&caller, &joined).map(|()| read))
         });
         match permitted.await? {
@@ -171,7 +172,7 @@ fn read_some(ledger: &Ledger, numbers: Range<u64>) -> Result<Vec<FetchedBlock>, 
     Ok(blocks)
 }
 
-/// Block 0 is never served: every reader has it.
+/// Reads block `number` in the form in which it is sent. Block 0 is never served, because every consenter has it.
 fn given(ledger: &Ledger, number: u64) -> Result<Option<FetchedBlock>, LedgerError> {
     let Some(block) = ledger.read(number)?.filter(|_| number > 0) else { return Ok(None) };
     let metadata = BlockMetadata::decode(block.metadata()).unwrap_or_default();
@@ -179,7 +180,8 @@ fn given(ledger: &Ledger, number: u64) -> Result<Option<FetchedBlock>, LedgerErr
     Ok(Some(FetchedBlock { number, signatures, body: block.data() }))
 }
 
-/// Refuses, with the reason, a caller that is not a consenter of the channel.
+/// Refuses, with the reason, a caller that is not a consenter of the channel. A removed member is let through while the
+/// block that removed it still lacks signatures.
 fn check(caller: &Reader, channel: &JoinedChannel) -> Result<(), String> {
     match caller.right(channel) {
         Ok(Right::Consenter) => Ok(()),
@@ -188,8 +190,9 @@ fn check(caller: &Reader, channel: &JoinedChannel) -> Result<(), String> {
     }
 }
 
-/// Whether the ledger ends with the config block of a move, and that block is not certified yet. The certificate may
-/// need the signatures of removed members, and a member that lags or has rejoined needs the blocks before it can sign.
+/// Whether the ledger ends with the config block that moved the channel to other consenters, and that block is not
+/// certified yet. The certificate may need the signatures of removed members, and a member that lags or has rejoined
+/// needs the earlier blocks before it can sign.
 fn awaits_last_certificate(channel: &JoinedChannel) -> bool {
     let (ledger, last) = (&channel.ledger, channel.moved.borrow().map(|tip| tip.number));
     last.is_some_and(|last| ledger.height() == last + 1 && ledger.certified_height() <= last)
@@ -207,8 +210,8 @@ fn disk_read_permits_of(caller: &Caller) -> Arc<Semaphore> {
     Arc::clone(turns.entry(key).or_insert_with(|| Arc::new(Semaphore::new(READS_PER_KEY_MAX))))
 }
 
-/// Runs `reading` on a blocking thread. That thread holds the permit, because it keeps running after the connection has
-/// ended.
+/// Runs `reading` on a blocking thread, with a permit from `turns`. That thread holds the permit, because it keeps
+/// running after the connection has ended.
 async fn off_task<T: Send + 'static>(
     turns: Arc<Semaphore>,
     reading: impl FnOnce() -> Result<T, LedgerError> + Send + 'static,
@@ -232,16 +235,19 @@ fn stalled() -> std::io::Error {
     std::io::Error::new(std::io::ErrorKind::TimedOut, "it does not take what it asked for")
 }
 
-/// Bytes of blocks that are read from the ledger at a time for a reader, unless a single block is larger.
+/// How many bytes of blocks are read from the ledger at a time for a node that catches up, unless a single block is
+/// larger.
 const READ_AT_ONCE_BYTES: usize = 256 << 10;
 
-/// How many blocking threads may read for one TLS key at a time. No permit is held while the answer is sent.
+/// How many blocking threads may read ledgers for callers with one TLS key at a time. An answer that is being sent does
+/// not count.
 const READS_PER_KEY_MAX: usize = 16;
 
-/// An idle reader is disconnected after this long.
+/// A node that fetches blocks is disconnected if it sends no request for this long.
 const READER_IDLE_MAX: Duration = Duration::from_secs(60);
 
-/// How long a reader may take to make space for the next part of an answer, or wait for its turn at the disk.
+/// How long a node that fetches blocks may leave an answer unread, or wait for a permit to read from the disk, before
+/// it is disconnected.
 const READER_STALLED_MAX: Duration = Duration::from_secs(60);
 
 #[cfg(test)]

@@ -1,4 +1,5 @@
-//! Passes the dispatch messages of another member's frontend on to the embedded frontend (docs/internals/dispatch.md).
+//! Passes *dispatch messages* from another member's frontend on to the embedded frontend. With them, frontends agree on
+//! which of them submits an envelope (docs/internals/dispatch.md).
 
 #[cfg(test)]
 mod tests;
@@ -21,13 +22,14 @@ use super::end::SessionEnd;
 use super::host::SessionHost;
 use crate::tasks::spawn;
 
-/// Handles the dispatch messages of one session.
+/// Handles the messages of one session by which another member's frontend forwards or announces envelopes.
 pub(super) struct DispatchMessages {
     host: Arc<SessionHost>,
     dispatch: Arc<Dispatch>,
     member: ReplicaId,
     frontend: FrontendId,
-    /// The task that handles the last forwarded body. Bodies are validated in parallel, and passed on in their order.
+    /// The task that handles the envelopes that were forwarded last. The next task awaits it, so that forwarded bodies
+    /// are validated in parallel but passed on in order.
     last_forward: Option<JoinHandle<()>>,
 }
 
@@ -38,7 +40,8 @@ impl DispatchMessages {
         Some(Self { host: Arc::clone(host), dispatch, member, frontend, last_forward: None })
     }
 
-    /// Handles a dispatch message. Returns the request that it stands for, if any.
+    /// Handles a dispatch message. If it is an abridged request, which names envelopes by their digests, returns the
+    /// complete request.
     pub(super) async fn take(
         &mut self,
         message: Hint,
@@ -77,8 +80,8 @@ impl DispatchMessages {
             for command in valid.unwrap_or_default() {
                 let Command::Envelopes { channel, sequence, envelopes } = command else { continue };
                 for envelope in envelopes {
-                    // Copy the envelope so that the body is freed: the limit on forwarded envelopes counts only their
-                    // own bytes.
+                    // Copy the envelope so that the message around it can be freed: the limit on forwarded envelopes
+                    // counts only their own bytes.
                     dispatch.on_forwarded(member, channel.clone(), sequence, Bytes::copy_from_slice(&envelope));
                 }
             }
@@ -87,7 +90,8 @@ impl DispatchMessages {
 }
 
 impl SessionHost {
-    /// The commands of a forwarded body whose envelopes the configuration in force permits.
+    /// Validates the envelopes that another frontend has forwarded. Returns the commands that are for joined channels
+    /// and name the configuration in force, or none if any envelope is invalid.
     fn valid_envelopes(&self, body: &Bytes, frontend: FrontendId) -> Vec<Command> {
         let mut commands = match self.validator.validate_in_full(body, Client::Frontend(frontend)) {
             Ok(commands) => commands,
@@ -96,7 +100,8 @@ impl SessionHost {
                 return Vec::new();
             }
         };
-        // Read the rules after the validation, which skips envelopes that name an earlier configuration.
+        // Read the rules only after the validation. It skips envelopes that name an earlier configuration, and those
+        // must be dropped here.
         let rules = self.validator.rules();
         commands.retain(|command| {
             let Command::Envelopes { channel, sequence, .. } = command else { return false };

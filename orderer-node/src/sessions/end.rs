@@ -6,7 +6,7 @@ use replica_host::net::framing::{Frame, FrameError};
 /// Why a session ended.
 #[derive(Debug, thiserror::Error)]
 pub enum SessionEnd {
-    /// The frontend did not say hello in time, or not at all.
+    /// The frontend did not send its first message, the hello, in time or at all.
     #[error("no hello")]
     NoHello,
     /// This node refused the caller, for the given reason.

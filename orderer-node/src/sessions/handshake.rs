@@ -1,4 +1,4 @@
-//! Answers a frontend's hello with a welcome or a refusal.
+//! Checks the first message of a frontend's session, the hello, and lists the channels for the answer.
 
 use std::sync::Arc;
 
@@ -12,8 +12,9 @@ use crate::execution::joined::JoinedChannel;
 use crate::tasks::aside;
 
 impl SessionHost {
-    /// Validates a hello, and returns the certificate's key and the caller's identity. The credential's certificate
-    /// must be the one that authenticated the connection. An enrolment proof counts only if it signs `connection`.
+    /// Validates a frontend's hello, and returns the key of its TLS certificate and its identity as a reader. The
+    /// certificate in the hello must be the one that authenticated the connection. A proof of an enrolment identity
+    /// counts only if it signs `connection`.
     pub(super) async fn admit(
         &self,
         hello: &Hello,
@@ -36,7 +37,8 @@ impl SessionHost {
         let statement = connection.map(|connection| Statement::new(connection, &hello.credential.certificate));
         let claim = Claim { bodies: hello.bodies, proof: hello.proof.clone().zip(statement) };
         let reader = Reader::new(self, caller, Some(claim)).map_err(|error| error.to_string())?;
-        // The check can take long, because an invalid proof is verified once for each channel.
+        // Check the caller's rights without blocking the runtime's other tasks. That can take long, because an invalid
+        // proof of identity is verified once for each channel.
         aside(async { self.check_session(&reader) }).await.map_err(|refusal| refusal.to_string())?;
         // The frontend in this process needs no admission, whatever its certificate is.
         if let Caller::Tls(_) = caller {
@@ -46,7 +48,7 @@ impl SessionHost {
         Ok((owner, Arc::new(reader)))
     }
 
-    /// The open channels on which the caller has any right, for the welcome.
+    /// The open channels on which the caller has any right. The answer to its hello lists them.
     pub(super) fn opened(&self, caller: &Reader) -> Vec<Opened> {
         let channels = self.channels.list();
         let open = channels.iter().filter(|(_, channel)| *channel.open.borrow() && caller.right(channel).is_ok());

@@ -1,4 +1,4 @@
-//! What all sessions of one group share, and who is at the other end of one.
+//! The state that all frontend sessions of one group share, and how a session's caller is connected.
 
 use std::sync::Arc;
 
@@ -29,29 +29,29 @@ use crate::keys::NodeKeyring;
 pub struct SessionHost {
     pub(crate) me: ReplicaId,
     pub(crate) view: View,
-    /// What a frontend's hello must match.
+    /// The members and shared settings that a frontend must agree on with this group.
     pub(crate) parameters: HandshakeParameters,
-    /// The group's members, identified by their pinned keys, which never change.
+    /// The group's members, identified by the keys that the channel configuration pins. These never change in a group.
     pub(crate) group: Arc<OrderingGroup>,
     /// The members' current TLS keys and addresses.
     pub(crate) members: Arc<Directory>,
     /// Incremented after each change of the channels' configurations.
     pub(crate) configured: watch::Sender<u64>,
-    /// Admits frontends.
+    /// Decides which frontends may open a session, and verifies the signatures of their requests.
     pub(crate) keyring: Arc<NodeKeyring>,
     /// The clock and the setting that decide whether a reader's certificate has expired.
     pub(crate) timing: Timing,
     /// The channels joined here.
     pub(crate) channels: JoinedChannels,
-    /// Which of the node's channels have left which groups.
+    /// Which of the node's channels have moved away from which groups.
     pub(crate) departures: Arc<ArcSwap<Departures>>,
-    /// The spooled envelopes that the group has yet to resubmit for channels that have moved.
+    /// The index of the envelopes that wait on disk for resubmission, because their channel has moved to another group.
     pub(crate) spooled: SpoolIndex,
     /// Signs stored blocks that lack this node's signature.
     pub(crate) signer: BlockSigner,
     /// The pool in which `signer` runs.
     pub(crate) sign: WorkPool,
-    /// Limits the pushers' jobs in the signing pool to [`PUSH_SIGNATURES_MAX`].
+    /// Limits to [`PUSH_SIGNATURES_MAX`] the jobs that sign stored blocks in order to push them to frontends.
     pub(crate) push_signing_permits: Arc<Semaphore>,
     /// The pool that verifies requests.
     pub(crate) verify: WorkPool,
@@ -67,11 +67,12 @@ pub struct SessionHost {
     pub(crate) observer: Observer,
     /// Rate-limits the log lines about subscriptions to pruned blocks.
     pub(crate) pruned_pace: LogPace,
-    /// Rate-limits the log lines about subscriptions without a right.
+    /// Rate-limits the log lines about subscriptions to channels that the frontend may not read.
     pub(crate) no_right_pace: LogPace,
 }
 
-/// How many jobs the pushers of a group may have in the signing pool at a time. New blocks queue behind these jobs.
+/// How many stored blocks of a group may be in the signing pool at a time in order to be pushed to frontends. New
+/// blocks queue behind these jobs.
 pub(crate) const PUSH_SIGNATURES_MAX: usize = 8;
 
 /// Where a frontend connects from.

@@ -42,9 +42,10 @@ pub(super) struct Session {
     pub(super) refusal: watch::Sender<Option<String>>,
     /// The channels to which the caller has subscribed without having a right, so that each is logged only once.
     pub(super) held_back: BTreeSet<ChannelId>,
-    /// `None` if this node takes no dispatch messages from the caller.
+    /// Handles the messages by which another member's frontend forwards or announces envelopes. `None` if the caller is
+    /// no other member, or this node has no frontend.
     pub(super) dispatch_messages: Option<DispatchMessages>,
-    /// The quota of work in flight for the owner of the caller's certificate.
+    /// The caller's quota of work in the verify pool. All sessions with the same certificate key share it.
     pub(super) work: ClientWork,
     pub(super) answers: mpsc::Sender<Bytes>,
     pub(super) pushes: mpsc::Sender<Bytes>,
@@ -52,8 +53,8 @@ pub(super) struct Session {
     pub(super) fetches: Arc<Semaphore>,
     /// Holds the requests that name a configuration which is not in force yet.
     pub(super) waiting: WaitingRoom,
-    /// The task that sends this node's reports to a standalone frontend. Starts once the frontend has shown that it
-    /// understands control messages.
+    /// The task that tells a standalone frontend which channels this node serves, and their newest blocks. It starts
+    /// once the frontend has announced its release, which shows that it understands such messages.
     pub(super) reporting: Option<AbortOnDropHandle<()>>,
 }
 
@@ -63,7 +64,8 @@ impl Session {
         let is_late = self.host.have_all_channels_moved();
         let mut heartbeats = None;
         loop {
-            // The permit for a large frame is held until the pool has capacity for it.
+            // A large frame comes with a permit that limits how many are read at once. Keep it until the verify pool
+            // has capacity for the frame.
             let (frame, _turn) = self.work.read_frame(&mut reader).await?;
             let Some(frame) = frame else { return Ok(()) };
             if frame.kind >= FIRST_NOTICE {
@@ -76,7 +78,7 @@ impl Session {
                 ToNode::Hello(_) | ToNode::Read(_) => return Err(SessionEnd::Garbage("a second hello".to_owned())),
                 ToNode::Submit(request) => self.submit(request.into(), is_late).await,
                 ToNode::Subscribe { channel, from, until } => self.subscribe(channel, from, until),
-                // The pusher ends when its credit's sender is dropped.
+                // Dropping the sender of the wanted block range ends the task that pushes the channel's blocks.
                 ToNode::Unsubscribe { channel } => drop(self.credits.remove(&channel)),
                 ToNode::FetchBlock { channel, number } => self.push_again(&channel, number),
                 // The embedded frontend gets no heartbeats, so that it never considers its own node silent.
@@ -89,7 +91,8 @@ impl Session {
         }
     }
 
-    /// Returns the request that the control message stands for, if any.
+    /// Handles the frontend's announcement of its release, or a message about who submits an envelope. If the message
+    /// is an abridged request, returns the complete request.
     async fn on_control_message(&mut self, frame: Frame) -> Result<Option<Arrived>, SessionEnd> {
         if frame.kind == RELEASE_NOTICE {
             let theirs = Notice::decode(frame.payload).map_err(|error| SessionEnd::Garbage(error.to_string()))?;
@@ -124,8 +127,8 @@ impl Session {
     /// Validates a request in the pool and hands it to the replica. The session is not read while the pool has no
     /// capacity. `is_late` says that all of the group's channels had moved away before the session began.
     async fn submit(&self, request: Arrived, is_late: bool) {
-        // A group without channels may never have a quorum again, so it must acknowledge nothing to a frontend that has
-        // not learnt of the move yet.
+        // Drop the request. A group whose channels have all moved away may never have a quorum again, so it must
+        // acknowledge nothing to a frontend that has not learnt of the move yet.
         if is_late && self.host.have_all_channels_moved() {
             return;
         }
@@ -148,8 +151,9 @@ impl Session {
     /// The first subscription to a channel starts a task that pushes blocks. Later subscriptions only update the range
     /// of blocks that the frontend wants.
     fn subscribe(&mut self, channel: ChannelId, from: u64, until: u64) {
-        // Start a new pusher if the old one has ended because the channel was removed, or if the frontend asks for
-        // earlier blocks because it has started the channel afresh.
+        // If a task already pushes this channel, only update its range. Start a new task if the old one has ended
+        // because the channel was removed, or if the frontend asks for earlier blocks because it has started the
+        // channel afresh.
         if let Some(credit) = self.credits.get(&channel).filter(|it| !it.is_closed() && it.borrow().start <= from) {
             credit.send_if_modified(|known| std::mem::replace(known, from..until.max(known.end)).end < until);
             return;
@@ -167,7 +171,7 @@ impl Session {
         let pusher = self.pusher(channel, joined);
         let (pushes, refusal) = (self.pushes.clone(), self.refusal.clone());
         spawn(Stage::Push.follow(async move {
-            // The pusher ends with the channel, or with the session, which drops the credit's sender and the queue.
+            // Push until the frontend loses its right, unsubscribes or disconnects, or the channel is removed.
             tokio::select! {
                 lost = pusher.run_while_permitted(from, credit.clone()) => if let Some(no_right) = lost {
                     refusal.send_replace(Some(no_right.to_string()));
@@ -181,12 +185,13 @@ impl Session {
 
     fn push_again(&self, channel: &ChannelId, number: u64) {
         let Some(joined) = self.host.channels.get(channel) else { return };
-        // Drop the request if too many are pending. The frontend asks again, or asks another node.
+        // Drop the request for this block if too many are pending. The frontend asks again, or asks another node.
         let Ok(permit) = Arc::clone(&self.fetches).try_acquire_owned() else { return };
         let pusher = self.pusher(channel.clone(), joined);
         spawn(Stage::Push.follow(async move {
             if number > 0 {
-                // Stop when the session ends. A new session gets new permits, so leftover tasks would be unbounded.
+                // Stop when the session ends. Each new session gets its own limit on such tasks, so leftover ones could
+                // pile up without bound.
                 tokio::select! {
                     () = pusher.push_again(number) => {}
                     () = pusher.pushes.closed() => {}
@@ -233,8 +238,8 @@ impl Session {
     }
 }
 
-/// Sends heartbeats, even while the session is not read. None is sent while answers are queued, since those show as
-/// well that the node is alive.
+/// Sends heartbeats to a frontend, even while its session is not being read. None is sent while answers are queued,
+/// since those also show that the node is alive.
 async fn send_heartbeats(answers: mpsc::Sender<Bytes>) {
     loop {
         if answers.capacity() == answers.max_capacity() {
@@ -244,12 +249,14 @@ async fn send_heartbeats(answers: mpsc::Sender<Bytes>) {
     }
 }
 
-/// Sends this node's report whenever it changes. A report may be large, so none is queued behind many answers. It names
-/// only channels that the caller may read.
+/// Sends a standalone frontend this node's report whenever it changes: which channels it serves, and their newest
+/// blocks. A report may be large, so none is queued behind many answers. It names only channels that the caller may
+/// read.
 async fn send_reports(host: Arc<SessionHost>, caller: Arc<Reader>, answers: mpsc::Sender<Bytes>) {
     let (mut reports, mut changes) = (host.keyring.reports().watch_for_frontends(), host.channels.watch());
     let mut configurations = host.validator.configurations();
-    // Remember the channels reported so far: the frontend considers them open even after this node has removed them.
+    // Remember the channels reported so far. The frontend considers them open even after this node has removed them, so
+    // it must be told that they are not served.
     let (mut told, mut sent) = (BTreeSet::new(), None);
     loop {
         while answers.capacity() < ANSWERS_MAX - REPORT_WAITS_BEHIND_MAX {
@@ -277,7 +284,8 @@ async fn send_reports(host: Arc<SessionHost>, caller: Arc<Reader>, answers: mpsc
             return;
         }
         sent = Some(report);
-        // The host keeps the senders of `configurations` and `reports` alive.
+        // Wait for a change. The watches cannot close, because `host` keeps the senders of `configurations` and
+        // `reports` alive.
         tokio::select! {
             Ok(()) = configurations.changed() => {}
             _ = reports.changed() => {}
@@ -287,8 +295,9 @@ async fn send_reports(host: Arc<SessionHost>, caller: Arc<Reader>, answers: mpsc
     }
 }
 
-/// A ledger that lacks blocks of the group's state does not show where the chain ends. A frontend would take a quorum
-/// of such tips for another chain, so it is told only that the channel is not served.
+/// Leaves a channel's newest block out of the report if the ledger still lacks blocks that the group has made. If a
+/// quorum reported such stale blocks, a frontend would conclude that it has another chain. So it is told only that the
+/// channel is not served.
 fn withhold_short_tips(report: &mut FrontendReport, joined: &BTreeMap<ChannelId, Arc<JoinedChannel>>) {
     for (id, channel) in joined.iter().filter(|(_, channel)| channel.moved.borrow().is_none()) {
         if report.tips.get(id).is_some_and(|tip| tip.number + 1 < channel.served.heights().taken_up) {
@@ -318,22 +327,23 @@ async fn announce_opening(
     }
 }
 
-/// Ends when this credit's sender is dropped.
+/// Waits until the sender of `credit`, the range of blocks that a frontend wants, is dropped.
 async fn is_dropped(mut credit: Credit) {
     while credit.changed().await.is_ok() {}
 }
 
-/// No control message is queued once this many answers wait. Control messages are larger than other answers, and the
-/// frontend asks for them again.
+/// The reply to a frontend's announcement of its release is dropped once this many answers are queued. Such control
+/// messages are larger than other answers, and the frontend asks for them again.
 const CONTROL_MESSAGES_MAX: usize = 256;
 
-/// No report is queued while more answers than this wait. Bounds the reports for a frontend that does not read.
+/// This node's report to a frontend waits while more answers than this are queued. That bounds the memory for a
+/// frontend that does not read.
 const REPORT_WAITS_BEHIND_MAX: usize = 8;
 
-/// How often a frontend is told the channels' tips.
+/// How often a standalone frontend is told the newest block of each channel, if that has changed.
 const TIPS_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Answers that may wait for a slow frontend: more than its window of requests.
+/// How many answers may be queued for a slow frontend. It is more than the requests that a frontend may have in flight.
 pub(super) const ANSWERS_MAX: usize = 8192;
 
 #[cfg(test)]

@@ -19,21 +19,21 @@ use crate::execution::joined::JoinedChannel;
 use crate::keys::NodeKeyring;
 
 /// A request that the replica does not take in this time is dropped, and its frontend sends it again. A waiting request
-/// holds part of its sender's quota, which the sender needs for this node's other groups too.
+/// holds part of its sender's quota in the verify pool, which the sender needs for this node's other groups too.
 const INBOX_WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// The frontend that sends a session's requests.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Sender {
     pub frontend: FrontendId,
-    /// Whether the frontend runs in this process. What it has verified and sealed need not be verified again.
+    /// Whether the frontend runs in this process. What it has verified and signed need not be verified again.
     pub is_ours: bool,
     pub sponsor: Sponsor,
 }
 
 impl SessionHost {
-    /// Verifies a request in the pool and hands it to the replica. If the disk is almost full, requests of external
-    /// frontends are dropped; they send them again, and to the other nodes too.
+    /// Verifies a frontend's request, usually in the thread pool, and hands it to the replica. If the disk is almost
+    /// full, the requests of other processes are dropped. Their frontends send them again, and to the other nodes too.
     pub(super) async fn take(&self, permit: &ClientRoom, sender: Sender, arrived: Arrived) -> Result<(), NotTaken> {
         if !sender.is_ours && !self.has_disk_space() {
             return Ok(());
@@ -46,7 +46,8 @@ impl SessionHost {
             let _entered = Stage::Decode.enter();
             let request = open(&arrived, sender, group, &keyring)?;
             let (Request { id, body }, restored) = (request.value(), arrived.admitted(request.value()));
-            // Clients can have sent this node the same envelopes only if the embedded frontend has clients.
+            // Envelopes that clients have also sent straight to this node need not be verified twice. Look for them
+            // only if the embedded frontend has clients.
             let may_be_copies = !sender.is_ours && observer.active().is_some();
             let found = may_be_copies.then(|| copies::find(body, restored, (&validator.rules(), &channels)));
             let admitted = found.as_deref().unwrap_or(restored);
@@ -71,7 +72,8 @@ impl SessionHost {
             Ok::<_, NotTaken>(Some(request))
         };
         let checked = if is_cheap { Some(check()) } else { permit.run(check).await };
-        // A check that has panicked proves nothing against the frontend.
+        // Drop the request without blaming the frontend if its channel has left this group and the envelopes cannot be
+        // passed on. Do the same if the check has panicked, which proves nothing against the frontend.
         let Some(request) = checked.transpose()?.flatten() else { return Ok(()) };
         drop(self.inbox.send_timeout(Event::Request(request.sponsored_by(sender.sponsor)), INBOX_WAIT_MAX).await);
         Ok(())
@@ -121,7 +123,7 @@ pub(super) enum NotTaken {
     Body(#[from] Objection),
 }
 
-/// Checks the seal of a request, and that it is the frontend's own.
+/// Decodes a request, verifies its signature, and checks that it belongs to the frontend of this session.
 fn open(
     arrived: &Arrived,
     Sender { frontend, is_ours, .. }: Sender,
@@ -135,8 +137,8 @@ fn open(
     if request.value().id.client == Client::Frontend(frontend) { Ok(request) } else { Err(NotTaken::OtherClient) }
 }
 
-/// A keyring that accepts every seal of the embedded frontend without verifying it. That frontend seals with its own
-/// key, over memory that only this process writes to.
+/// A keyring that accepts every signature of the embedded frontend without verifying it. That frontend signs with its
+/// own key, over memory that only this process writes to.
 struct OurFrontend(FrontendId);
 
 impl Keyring for OurFrontend {
@@ -149,10 +151,10 @@ impl Keyring for OurFrontend {
     }
 }
 
-/// The embedded frontend's requests up to this length are checked in the session's task, because the trip to the pool
-/// and back costs more. Only a config update takes longer to check, and only an administrator gets one past that
-/// frontend.
+/// The embedded frontend's requests up to this length are checked in the session's task, because the trip to the thread
+/// pool and back costs more. Only a config update takes longer to check, and the embedded frontend submits one only for
+/// an administrator.
 const CHECKED_AT_ONCE_BYTES_MAX: usize = 64 << 10;
 
-// A full batch of envelopes must count as small work.
+// A frontend's full batch of envelopes must count as a small job in the verify pool, which restricts large jobs.
 const _: () = assert!(replica_host::work_pool::SMALL_BYTES_MAX >= 2 * frontend_client::limits::BATCH_BYTES_MAX);

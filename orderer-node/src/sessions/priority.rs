@@ -1,4 +1,5 @@
-//! Classifies a connection by its certificate, for the listener's admission control ([`replica_host::net::listener`]).
+//! Ranks a connection by its TLS certificate, as a member's, a known frontend's or a stranger's, for the listener's
+//! admission control ([`replica_host::net::listener`]).
 //!
 //! The priority decides only which connection is evicted under load. A caller wrongly classed as a stranger still gets
 //! in while there are few strangers, and [`crate::sessions`] then checks its rights.
@@ -13,7 +14,7 @@ use rustls_pki_types::CertificateDer;
 
 use super::host::SessionHost;
 
-/// The priority of this certificate's owner in these groups.
+/// The rank of a connection with this TLS certificate: the highest that it has in any of the groups in `hosts`.
 #[must_use]
 pub(crate) fn of_certificate(hosts: &[Arc<SessionHost>], certificate: &CertificateDer<'_>) -> Priority {
     let Ok(key) = Spki::of_owner(certificate) else { return Priority::Stranger };
@@ -26,8 +27,8 @@ pub(crate) fn of_certificate(hosts: &[Arc<SessionHost>], certificate: &Certifica
     }
 }
 
-/// Whether `key` belongs to a consenter of any of the group's channels. The new consenters of a moved channel are no
-/// members of its former group, but read its blocks from them.
+/// Whether `key` belongs to a consenter of any of the group's channels. That is more than the members: the new
+/// consenters of a moved channel are no members of its former group, but fetch its blocks from that group.
 fn is_consenter(host: &SessionHost, key: &Spki) -> bool {
     let has_key = |consenter: &Consenter| link_keys_of(consenter).contains(key);
     host.channels.list().values().any(|joined| joined.served.config().consenters().iter().any(has_key))

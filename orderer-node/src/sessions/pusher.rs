@@ -26,7 +26,7 @@ use crate::execution::signer::TOKEN_PAUSE;
 use crate::fault::Fault;
 use crate::tasks::spawn_blocking;
 
-/// The numbers of the blocks that a frontend has last asked for.
+/// The range of block numbers that a frontend has last subscribed to. Blocks beyond it are not pushed yet.
 pub(super) type Credit = watch::Receiver<Range<u64>>;
 
 /// Pushes the blocks of one channel to one frontend, from the ledger, as fast as the frontend takes them.
@@ -37,13 +37,14 @@ pub(super) struct Pusher {
     pub(super) channel: ChannelId,
     pub(super) joined: Arc<JoinedChannel>,
     pub(super) pushes: mpsc::Sender<Bytes>,
-    /// Header hashes of the blocks whose bodies went out before they were decided, by number.
+    /// The header hashes, by block number, of the tentative blocks whose bodies were pushed before their decision.
+    /// These bodies need not be sent again.
     pub(super) sent_early: Arc<Mutex<BTreeMap<u64, [u8; 32]>>>,
 }
 
 impl Pusher {
-    /// Pushes once the frontend may read the channel. Ends when nothing is left to push, or with the reason when the
-    /// frontend loses that right.
+    /// Waits until the frontend may read the channel, then pushes its blocks from number `from` on. Ends when nothing
+    /// is left to push, or with the reason when the frontend loses that right.
     pub(super) async fn run_while_permitted(&self, from: u64, credit: Credit) -> Option<NoRight> {
         self.reader.wait_until_permitted(&self.joined).await;
         tokio::select! {
@@ -73,8 +74,8 @@ impl Pusher {
             match self.push_decided(number).await {
                 Ok(true) => number += 1,
                 Ok(false) => return,
-                // Retry: the frontend may need this node's signature to advance, and subscribes again only after
-                // advancing.
+                // Retry a block that cannot be read. The frontend may need this node's signature to advance, and
+                // subscribes again only after advancing.
                 Err(error) => {
                     if unreadable.replace(number) != Some(number) {
                         self.log_unreadable(number, &error);
@@ -85,13 +86,13 @@ impl Pusher {
         }
     }
 
-    /// After each renewal of this node's certificate, pushes the uncertified blocks again. The old certificate may be
-    /// the reason why they lack signatures.
+    /// After each renewal of this node's signing certificate, pushes again the blocks that still lack enough
+    /// signatures. The old certificate may be the reason why they do.
     async fn run_renewals(&self, from: u64, credit: Credit) {
         let (mut renewals, ledger) = (self.host.signer.watch_renewals(), &self.joined.ledger);
         while renewals.changed().await.is_ok() {
-            // A node that collects no block certificates knows only from the credit which blocks the frontend still
-            // needs.
+            // A node without a frontend does not know which blocks have enough signatures. So also use the frontend's
+            // subscribed range to tell which blocks it may still need.
             let until = credit.borrow().end;
             let first = ledger.certified_height().max(from).max(until.saturating_sub(WINDOW_BLOCKS_MAX)).max(1);
             for number in (first..until.min(ledger.height())).take_while(|number| !self.is_of_next_group(*number)) {
@@ -114,8 +115,8 @@ impl Pusher {
         number.max(first)
     }
 
-    /// Pushes tentative blocks, each once per regency, until the session ends. A block may be skipped, because it is
-    /// pushed in any case as soon as it is decided.
+    /// Pushes the blocks that are signed before their decision, each once per regency (a leader's period), until the
+    /// session ends. A block may be skipped, because it is pushed in any case as soon as it is decided.
     async fn run_tentative(&self, from: u64, credit: Credit) {
         let mut changes = self.joined.served.tentative().watch();
         let mut pushed: BTreeMap<u64, (Regency, [u8; 32])> = BTreeMap::new();
@@ -155,7 +156,7 @@ impl Pusher {
             self.push_once(number, true).await;
         } else if let Some(block) =
             self.joined.served.tentative().from(number).first().filter(|it| it.header.number == number)
-            // Check again: the configuration that removes the frontend may have come just before this block.
+            // Check the frontend's right again: the configuration that removes it may have come just before this block.
             && self.may_have_new_blocks()
             && let Some(push) = self.tentative_push(block, true)
         {
@@ -163,7 +164,7 @@ impl Pusher {
         }
     }
 
-    /// Whether block `number` comes after the channel's move, so that another group signs it.
+    /// Whether block `number` comes after the channel's move to another group, which signs it instead of this one.
     fn is_of_next_group(&self, number: u64) -> bool {
         self.joined.moved.borrow().is_some_and(|last| number > last.number)
     }
@@ -172,13 +173,15 @@ impl Pusher {
         matches!(self.reader.right(&self.joined), Ok(Right::Consenter | Right::Frontend))
     }
 
-    /// `None` if this stored block may not be sent; otherwise whether its body may be.
+    /// Checks the frontend's right to the stored block `number`. `None` if nothing of it may be sent. Otherwise says
+    /// whether its body may be sent, or only its header and signature.
     async fn permits_body(&self, number: u64) -> Option<bool> {
         let right = self.reader.right(&self.joined).ok()?;
         if right != Right::FormerMember {
             return Some(self.reader.wants_bodies());
         }
-        // The group's last block becomes known a moment after its configuration, or only after a restart.
+        // A removed member gets signatures only up to this group's last block. Wait for that block's number, which
+        // becomes known a moment after its configuration, or only after a restart.
         let mut moved = self.joined.moved.subscribe();
         let last = moved.wait_for(Option::is_some).await.ok()?.as_ref()?.number;
         (number <= last).then_some(false)
@@ -205,8 +208,8 @@ impl Pusher {
         })
     }
 
-    /// Pushes a decided block, and returns whether to go on. The body is included if it is this node's turn to send
-    /// bodies and the body was not sent with the tentative block.
+    /// Pushes a decided block, and returns whether to go on. Nodes take turns to send bodies. This node includes the
+    /// body if it is its turn, unless it has already sent it with the tentative block.
     async fn push_decided(&self, number: u64) -> Result<bool, LedgerError> {
         let Some(block) = self.read(number).await? else { return Ok(true) };
         let is_new = || self.take_sent_early(number).is_none_or(|hash| hash != block.header.hash());
@@ -250,7 +253,8 @@ impl Pusher {
 
     /// Pushes a stored block. Returns whether the frontend can be sent further blocks.
     async fn push(&self, block: &Arc<StoredBlock>, with_body: bool) -> bool {
-        // Check the right only after the block is stored, because this block may remove the frontend.
+        // Check the frontend's right only after the block is stored, because this block may be the one that removes the
+        // frontend.
         let Some(permits_body) = self.permits_body(block.number).await else { return false };
         let Some(push) = self.push_of(block, with_body && permits_body).await else { return false };
         self.send(push).await
@@ -288,10 +292,10 @@ impl Pusher {
         if let Some(own) = stored.and_then(|slot| signer.find_own(style, slot.signatures)) {
             return Some(own);
         }
-        // Retry while the token fails, because a frontend does not subscribe again within a session.
+        // Retry while the HSM fails, because a frontend does not subscribe again within a session.
         while !self.pushes.is_closed() {
             let (signer, value, der) = (signer.clone(), value.clone(), block.header.der());
-            // The job holds the permit, because it keeps running if the push is cancelled.
+            // Move the permit into the signing job, because the job keeps running even if this push is cancelled.
             let turn = Arc::clone(&self.host.push_signing_permits).acquire_owned().await;
             let sign = move || {
                 let _turn = turn;
@@ -306,14 +310,14 @@ impl Pusher {
     }
 }
 
-/// The signatures slot of an encoded `common.BlockMetadata`.
+/// Decodes the SIGNATURES entry of an encoded `common.BlockMetadata`.
 fn signatures_of(metadata: Bytes) -> Option<Metadata> {
     parse_signatures_slot(&BlockMetadata::decode(metadata).ok()?).ok()
 }
 
 static READS: Semaphore = Semaphore::const_new(PUSH_READS_MAX);
 
-/// How many file reads all pushers of the process may run at a time.
+/// How many ledger reads for pushing blocks to frontends may run at a time, in the whole process.
 const PUSH_READS_MAX: usize = 32;
 
 #[cfg(test)]

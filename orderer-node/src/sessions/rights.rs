@@ -1,4 +1,5 @@
-//! Decides which blocks and signatures of a channel a caller of the nodes' port may receive.
+//! Decides which blocks and signatures of a channel a frontend or another node may receive over the protocol between
+//! nodes.
 //!
 //! The channel's newest configuration at this node decides, whichever group the caller names and whenever it connected:
 //!
@@ -60,7 +61,8 @@ pub(crate) struct NoRight {
     why: Refusal,
 }
 
-/// The cause of a refusal and its remedy. The text names no channel, so a caller without a session may be told it.
+/// Why a caller may not read a channel, and the remedy. The text names no channel, so even a caller that is refused a
+/// session may be told it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Refusal {
     #[error("this ordering group has no channel here")]
@@ -75,32 +77,33 @@ pub(super) enum Refusal {
     NoReader(#[from] ReadDenied),
 }
 
-/// What a frontend's hello asks for, and the proof of identity that comes with it.
+/// Whether a frontend's first message asks for block bodies, and the proof of identity that comes with it.
 #[derive(Debug)]
 pub(super) struct Claim {
     pub(super) bodies: Bodies,
-    /// The enrolment proof, and the statement that it must sign, which this node has computed for the connection.
+    /// The frontend's proof of its enrolment identity, and the statement that the proof must sign. This node has
+    /// computed the statement for this connection.
     pub(super) proof: Option<(EnrolmentProof, Statement)>,
 }
 
-/// The caller at the other end of a connection.
+/// A frontend or node at the other end of a connection, with all that determines which channels it may read.
 #[derive(Debug)]
 pub(crate) struct Reader {
     who: Who,
-    /// `None` for a caller that fetches blocks as a consenter.
+    /// What the caller's first message claims as a frontend. `None` for a node that fetches blocks as a consenter.
     claim: Option<Claim>,
     timing: Timing,
     /// The caller's replica id, if it connected with the current TLS key of a member.
     replica: Option<ReplicaId>,
-    /// The grant for each channel. An entry is valid until the channel's configuration changes.
+    /// The result of the access check for each channel. An entry is valid until the channel's configuration changes.
     cached: Mutex<BTreeMap<ChannelId, CachedGrant>>,
 }
 
-/// A grant and the configuration that gave it. The reference is weak, because a configuration keeps all its successors
-/// alive, and a session may last for months.
+/// The result of an access check, and the configuration that it was made under. The reference is weak, because a
+/// configuration keeps all its successors alive, and a session may last for months.
 type CachedGrant = (Weak<ChannelConfig>, Result<Grant, Refusal>);
 
-/// What one configuration grants a caller, whatever the time.
+/// The role that one configuration gives a caller, before the expiry of its certificate is checked.
 #[derive(Clone, Copy, Debug)]
 enum Grant {
     Consenter,
@@ -115,20 +118,20 @@ enum Who {
     Other(Remote),
 }
 
-/// Another process, as its TLS handshake shows it.
+/// A caller in another process, as its TLS certificate identifies it.
 #[derive(Debug)]
 struct Remote {
     key: Spki,
     /// `None` if the certificate does not parse by Fabric's rules. It then counts as issued by no organisation.
     certificate: Option<Box<Certificate>>,
-    /// The caller's pinned key, if the caller is a member of the group.
+    /// If the caller is a member of the group, the key that identifies it in the channel configuration.
     member: Option<Bytes>,
     /// Whether the newest configuration of some channel named this member's TLS key when it connected.
     was_named: bool,
 }
 
 impl Reader {
-    /// Identifies a caller of this group.
+    /// Identifies the caller of a connection, and looks up whether it is a member of the group of `host`.
     ///
     /// # Errors
     /// The certificate's public key cannot be read.
@@ -161,7 +164,8 @@ impl Reader {
         matches!(self.who, Who::Ours | Who::Other(Remote { member: Some(_), .. }))
     }
 
-    /// Whether the caller's hello asked for block bodies. Such a caller counts only as a frontend.
+    /// Whether the caller's first message asked for block bodies. Such a caller needs the rights of a frontend, even if
+    /// it has a consenter's TLS key.
     pub(super) fn wants_bodies(&self) -> bool {
         self.claim.as_ref().is_some_and(|claim| claim.bodies == Bodies::Pushed)
     }
@@ -226,7 +230,7 @@ impl Reader {
             if let Some(reached) = is_reached(&self.right(channel)) {
                 return reached;
             }
-            // The channel owns the sender, so the wait cannot fail.
+            // The wait cannot fail, because `channel` owns the sender of the watch.
             let _ = sequences.changed().await;
         }
     }
@@ -253,8 +257,8 @@ impl Remote {
     }
 }
 
-/// The caller's role under `config`, judged by its TLS certificate alone. That is enough to propose a trial, but not to
-/// get a block.
+/// The caller's role under `config`, judged by its TLS certificate alone. That is enough to ask this node to test
+/// whether a new group can decide, but not to get a block.
 pub(crate) fn right_of(caller: &Caller, config: &ChannelConfig) -> Option<Right> {
     let Caller::Tls(shown) = caller else { return Some(Right::Consenter) };
     let remote = Remote::showing(shown).ok()?;
@@ -279,8 +283,8 @@ fn has_tls_key(consenter: &Consenter, key: &Spki) -> bool {
 }
 
 impl SessionHost {
-    /// May this caller have a session with the group? The frontend inside a member always may, and so may any caller
-    /// that may read one of the group's channels.
+    /// Checks that the caller may have a session with the group. A member's embedded frontend always may, and so may
+    /// any caller that may read one of the group's channels.
     pub(super) fn check_session(&self, reader: &Reader) -> Result<(), Refusal> {
         if reader.is_member() && !reader.wants_bodies() {
             return Ok(());
@@ -288,7 +292,8 @@ impl SessionHost {
         let mut refusal = Refusal::NoChannel;
         for config in self.newest_configs() {
             let Err(why) = reader.right_under(&config) else { return Ok(()) };
-            // Prefer the refusal of a channel that knows the caller's organisation, which is more informative.
+            // If every channel refuses the caller, prefer the reason of a channel that knows its organisation, which is
+            // more informative.
             if matches!(refusal, Refusal::NoChannel | Refusal::Stranger) {
                 refusal = why;
             }
@@ -296,9 +301,9 @@ impl SessionHost {
         Err(refusal)
     }
 
-    /// Who is accountable for the caller's frontends: the member, or else the set of organisations that issued the
-    /// caller's certificate. So an organisation that lists another's authority as its own does not get its frontends
-    /// counted together with the other's.
+    /// The party to which the requests of the caller's frontends are charged: the member, or else the set of
+    /// organisations that issued the caller's certificate. Because it is the whole set, an organisation that lists
+    /// another's authority as its own does not get its frontends counted together with the other's.
     pub(super) fn sponsor_of(&self, reader: &Reader) -> Sponsor {
         let Who::Other(Remote { certificate, member, .. }) = &reader.who else { return Sponsor::named([""]) };
         if let Some(key) = member {
@@ -309,7 +314,7 @@ impl SessionHost {
         Sponsor::named(issuers.collect::<BTreeSet<_>>())
     }
 
-    /// Waits until a caller may have no session any more, and says why.
+    /// Waits until a configuration change leaves the caller without the right to a session, and returns the reason.
     pub(super) async fn wait_until_session_refused(&self, reader: &Reader) -> String {
         let mut configured = self.configured.subscribe();
         loop {

@@ -1,10 +1,10 @@
 //! The table of open sessions, which routes answers to frontends.
 //!
-//! Others may know a frontend's id, so a session is identified by its certificate's key as well. A caller that names
-//! another's frontend receives its answers too, but cannot take them away, however many sessions it opens. The key is
-//! used because a certificate has more than one encoding. Only the listener bounds the sessions of one frontend
-//! ([`replica_host::net::listener::FRONTEND_PLACES`]): the true owner is unknown here, so no session could be chosen
-//! for eviction.
+//! Others may know a frontend's id, so a session is identified by its TLS certificate's key as well. A caller that
+//! claims another's frontend id receives that frontend's answers too, but cannot take them away, however many sessions
+//! it opens. The key is used because a certificate has more than one encoding. Only the listener bounds the sessions of
+//! one frontend ([`replica_host::net::listener::FRONTEND_PLACES`]): the true owner is unknown here, so no session could
+//! be chosen for eviction.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -18,14 +18,14 @@ use replica_host::Clients;
 use replica_host::tls::Spki;
 use tokio::sync::mpsc;
 
-/// The open sessions, by frontend. The latest session of a frontend over one key takes the place of an earlier one.
+/// The open sessions, by frontend id and TLS key. A new session replaces an earlier one with the same id and key.
 #[derive(Debug, Default)]
 pub struct SessionTable {
     sessions: Mutex<BTreeMap<FrontendId, BTreeMap<Spki, mpsc::Sender<Bytes>>>>,
     refused: AtomicU64,
 }
 
-/// Removes a session from the table when it is dropped, since a session may be cancelled at any wait.
+/// Removes a session from the [`SessionTable`] when it is dropped, since a session may be cancelled at any await.
 pub(super) struct SessionGuard<'a> {
     pub(super) table: &'a SessionTable,
     pub(super) frontend: FrontendId,
@@ -71,8 +71,9 @@ impl SessionTable {
         self.refused.fetch_add(1, Ordering::Relaxed) + 1
     }
 
-    /// Registers a session under its frontend and its certificate's key. `sit` ends any earlier session, and runs under
-    /// the table's lock: if two sessions begin together, the survivor must be the one that gets the answers.
+    /// Registers a session under its frontend id and its certificate's key. The closure must end any earlier session.
+    /// It runs under the table's lock: if two sessions begin together, the survivor must be the one that gets the
+    /// answers.
     pub(super) fn insert_with<T>(
         &self,
         (frontend, owner): (FrontendId, Spki),
@@ -84,7 +85,7 @@ impl SessionTable {
         sit()
     }
 
-    /// Removes this session, unless a later one has taken its place.
+    /// Removes the session whose queue is `answers`, unless a later session has replaced it.
     fn remove(&self, frontend: FrontendId, answers: &mpsc::Sender<Bytes>) {
         let mut table = self.lock();
         let Some(sessions) = table.get_mut(&frontend) else { return };

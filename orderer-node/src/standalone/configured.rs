@@ -27,7 +27,9 @@ pub(super) fn own_dir(config: &Config) -> PathBuf {
     config.data_dir.join("frontend")
 }
 
-/// Returns the block to join with. If the ledger's own blocks must lead to that block, also returns their height.
+/// Checks the configured join `block` against the channel's ledger, and repairs the ledger. Returns the block to join
+/// with. If the ledger already has blocks but has yet to reach that block, also returns the height at which pulling
+/// began.
 pub(super) async fn prepare(setup: &Setup, id: &ChannelId, block: &Bytes) -> anyhow::Result<(Bytes, Option<u64>)> {
     let config = &setup.config;
     let _lock = lock(config, id)?;
@@ -47,7 +49,8 @@ pub(super) async fn prepare(setup: &Setup, id: &ChannelId, block: &Bytes) -> any
     let noted = note_onboarding(&own_dir(config).join("onboarding"), id, number, ledger.height());
     let own_height = noted.with_context(|| format!("channel {id}: {}", dir.display()))?;
     if number == 0 || number < ledger.height() {
-        // Appending a stored block again succeeds if it is identical, and reports a fork otherwise.
+        // Compare the join block with the ledger by appending it. Appending a stored block again succeeds if it is
+        // identical, and reports a fork otherwise.
         ledger.append(number, block.clone()).map_err(failed)?;
     }
     if number == 0 && ledger.lost().first().is_some_and(|run| run.start == 0) {
@@ -75,9 +78,10 @@ fn lock(config: &Config, id: &ChannelId) -> anyhow::Result<Option<DirDisk>> {
     })
 }
 
-/// Keeps a note with the height at which pulling began and the number of the join block. Only the join block vouches
-/// for the blocks pulled below it, so the note keeps an earlier block from replacing it before the ledger has reached
-/// it. Returns the height at which pulling began, if that is above 0 and the join block is still ahead.
+/// Keeps a file in `dir` with the height at which pulling blocks began, and the `number` of the join block. Only the
+/// join block authenticates the blocks that are pulled below it. So the file keeps the settings from naming an earlier
+/// block before the ledger has reached the join block. Returns the height at which pulling began, if that is above 0
+/// and the join block is still ahead.
 fn note_onboarding(dir: &Path, id: &ChannelId, number: u64, height: u64) -> anyhow::Result<Option<u64>> {
     let note = dir.join(id.as_str());
     let text = match std::fs::read(&note) {

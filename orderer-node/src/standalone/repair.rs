@@ -1,8 +1,8 @@
 //! Repairs the ledger of a standalone frontend from pushed blocks, at its start (docs/internals/damage.md).
 //!
-//! The registrar repairs by pulling blocks, which needs another orderer that has their certificates. This repair needs
-//! no such orderer: a ledger in memory starts before the lost blocks and collects them from the nodes' pushes as usual.
-//! It must run at the start, because the nodes allow only one session for each key.
+//! The usual repair pulls blocks, which needs another orderer that has their certificates. This repair needs no such
+//! orderer: a ledger in memory starts before the lost blocks, and collects them from the nodes' pushes as usual. It
+//! must run at the start, because the nodes allow only one session for each key.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -20,7 +20,8 @@ use crate::groups::relays::Relays;
 
 type Failure = Box<dyn std::error::Error + Send + Sync>;
 
-/// Restores the ledger's lost blocks from the nodes. Stops at the first failure, because each failure delays the start.
+/// Restores the ledger's lost blocks from the nodes. Gives up at the first failure, because each failure delays the
+/// frontend's start.
 pub(super) async fn repair(id: &ChannelId, ledger: &Ledger, setup: &Setup) {
     for run in ledger.lost() {
         let collecting = async {
@@ -81,7 +82,7 @@ async fn collect(
     Ok(())
 }
 
-/// How long the start waits for one block.
+/// How long the repair at a frontend's start waits for the nodes to push one block.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The size limit of the in-memory ledger that collects lost blocks.

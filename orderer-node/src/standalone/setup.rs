@@ -39,7 +39,8 @@ impl Setup {
             let is_first = join_blocks.insert(id.clone(), block).is_none();
             ensure!(is_first, "{}: channel {id} has a genesis block already", path.display());
         }
-        // Only warn about an unknown name, because a later configuration may have that consenter.
+        // Only warn about an address override that matches no consenter, because a later configuration may add that
+        // consenter.
         for name in config.addresses.keys().filter(|name| config.admin.is_none() && !consenters.contains(name)) {
             tracing::warn!(
                 "BFT.AddressOverrides: {name:?} is no consenter of any channel at its beginning; they are called host:port, \

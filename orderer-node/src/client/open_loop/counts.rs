@@ -1,4 +1,4 @@
-//! What the pacer and the lanes of an open loop count together.
+//! The counters that all tasks of an open-loop load share.
 
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
@@ -9,13 +9,13 @@ use crate::client::latency::LatencyRecorder;
 /// Counters of a load's envelopes by outcome.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LoadCounts {
-    /// Envelopes that fell due.
+    /// Envelopes whose scheduled time has come, whether they were sent or skipped.
     pub due: u64,
-    /// Due envelopes that were answered with SUCCESS.
+    /// Envelopes that were answered with SUCCESS.
     pub acknowledged: u64,
-    /// Due envelopes that were permanently refused.
+    /// Envelopes that were permanently refused.
     pub refused: u64,
-    /// Due envelopes that were skipped because too many were in flight.
+    /// Envelopes that were not sent because too many were in flight.
     pub left_out: u64,
     /// How often an envelope was resent.
     pub resent: u64,

@@ -1,4 +1,4 @@
-//! One Broadcast stream of an open-loop load.
+//! A *lane* is one Broadcast stream of an open-loop load.
 //!
 //! A lane keeps many envelopes in flight and resends those that were neither accepted nor permanently refused.
 //! Resending is harmless: an envelope is ordered only once.
@@ -18,7 +18,7 @@ use crate::client::connection::{ClientError, Endpoint};
 use crate::client::latency::EnvelopeKey;
 use crate::client::limits::{RECONNECT_PAUSE, STREAM_OUTSTANDING_MAX};
 
-/// An envelope that is due.
+/// An envelope that is to be sent, with the key under which its latency is recorded.
 #[derive(Clone, Debug)]
 pub(super) struct Job {
     pub(super) key: EnvelopeKey,
@@ -27,7 +27,7 @@ pub(super) struct Job {
 
 pub(super) struct Lane {
     endpoints: Arc<[Endpoint]>,
-    /// The endpoint that is tried first.
+    /// The index in `endpoints` of the server that is tried first.
     home: usize,
     jobs: mpsc::Receiver<Job>,
     /// Envelopes to resend before any new one.

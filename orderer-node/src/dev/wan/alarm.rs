@@ -53,7 +53,7 @@ impl Alarm {
         }
         let (waker, rings) = oneshot::channel();
         self.set(at, waker);
-        // The thread lives as long as `self` and wakes every waiter.
+        // The wait cannot fail: the timer thread lives as long as `self`, and wakes every waiter.
         let _ = rings.await;
     }
 

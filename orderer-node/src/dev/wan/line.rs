@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use super::matrix::OneWay;
 
-/// One direction between two processes.
+/// An emulated network path in one direction between two processes, with a delay and an optional bandwidth limit.
 #[derive(Debug)]
 pub(super) struct Line {
     delay: OneWay,
@@ -31,8 +31,8 @@ impl Line {
         self.delay.mean
     }
 
-    /// The arrival time of `bytes` that are queued now: queueing, then transmission, then the delay. A negative delay
-    /// counts as zero.
+    /// When `bytes` bytes that are queued at `now` arrive: after the bytes before them, their own transmission, and the
+    /// delay. A delay that jitter makes negative counts as zero.
     pub(super) fn arrival(&self, now: Instant, bytes: usize) -> Instant {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         let begin = state.free_at.map_or(now, |free_at| free_at.max(now));

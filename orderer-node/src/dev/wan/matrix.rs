@@ -20,8 +20,8 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 
-/// Bounds a decision in multiples of the longest one-way delay, for any leader: the proposal and two rounds of votes
-/// take three, and the request body takes one more.
+/// An upper bound on the time of a consensus decision with any leader, in multiples of the longest one-way delay. The
+/// proposal and two rounds of votes take three, and the request body takes one more.
 pub const WAYS_PER_DECISION: u32 = 4;
 
 /// Round-trip times between named sites.
@@ -75,7 +75,7 @@ pub enum MatrixError {
 }
 
 impl Matrix {
-    /// Five regions of EC2: Sousa's thesis of 2018, table 5.7.
+    /// The round trips between five regions of EC2, from table 5.7 of Sousa's thesis of 2018.
     #[must_use]
     pub fn table_5_7() -> Self {
         let sites = TABLE_5_7_SITES.map(str::to_owned).to_vec();
@@ -137,7 +137,7 @@ impl Matrix {
 }
 
 impl Matrix {
-    /// The `decision_time_ms` for nodes at these sites; see [`WAYS_PER_DECISION`].
+    /// The value of `BFT.Ordering.DecisionTime` that suits nodes at these sites; see [`WAYS_PER_DECISION`].
     ///
     /// # Panics
     /// An index is out of range.
@@ -150,7 +150,7 @@ impl Matrix {
 
 const TABLE_5_7_NAME: &str = "table-5.7";
 const TABLE_5_7_SITES: [&str; 5] = ["Ireland", "Sao Paulo", "Oregon", "Sydney", "Virginia"];
-/// Mean and standard deviation in ms, from the row to the column.
+/// The mean and standard deviation of each round trip in ms, from the site of the row to the site of the column.
 const TABLE_5_7: [[(f64, f64); 5]; 5] = [
     [(0.0, 0.0), (211.0, 10.0), (171.0, 11.0), (340.0, 11.0), (88.0, 10.0)],
     [(208.0, 14.0), (0.0, 0.0), (217.0, 19.0), (359.0, 4.0), (123.0, 3.0)],

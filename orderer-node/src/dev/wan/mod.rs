@@ -62,7 +62,7 @@ pub(super) struct Wan {
     _relays: Vec<Relay>,
 }
 
-/// A process at its site.
+/// A node or frontend, with the index of its site in the matrix.
 struct Placed<'a> {
     name: &'a str,
     place: usize,
@@ -103,7 +103,8 @@ impl WanOptions {
         Ok(Wan { description: Some(description), _relays: relays })
     }
 
-    /// Starts a relay from each process to each node that it reaches with a delay or a bandwidth limit.
+    /// Starts a delaying TCP proxy from each process to each node, unless the path has neither a delay nor a bandwidth
+    /// limit.
     async fn link(
         &self,
         matrix: &Matrix,
@@ -122,7 +123,8 @@ impl WanOptions {
                 if delay == OneWay::default() && bytes_per_s.is_none() {
                     continue;
                 }
-                // A node's replies on an accepted connection share one line with the connections that it dials.
+                // All bytes from one process to another share one emulated path and its bandwidth, whichever side has
+                // dialled.
                 let mut line = |from: usize, to: usize| {
                     let seed = (from as u64) << 32 | to as u64;
                     Arc::clone(lines.entry((from, to)).or_insert_with(|| Arc::new(Line::new(delay, bytes_per_s, seed))))

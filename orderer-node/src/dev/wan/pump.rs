@@ -1,4 +1,4 @@
-//! Forwards one direction of a connection with the delays of its line.
+//! Forwards one direction of a TCP connection with emulated delays.
 //!
 //! The order of the bytes is kept. An end of stream is forwarded as an end of stream, an error as a reset.
 
@@ -17,10 +17,10 @@ use super::line::Line;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Broken;
 
-/// An item in flight.
+/// What is travelling over an emulated path: data, the end of the stream, or a reset.
 #[derive(Debug)]
 enum InTransit {
-    /// Data in flight. Dropping the permit frees its share of the line's buffer.
+    /// Data. Dropping the permit frees its share of the connection's limit on bytes in flight.
     Bytes {
         bytes: Bytes,
         _permit: OwnedSemaphorePermit,
@@ -29,8 +29,8 @@ enum InTransit {
     Break,
 }
 
-/// Forwards until the end of the stream has been passed on. Nothing arrives before `not_before`. `back` is the line
-/// that delays the news of a failure at the far end.
+/// Copies from `near` to `far` with the delays of `line`, until the end of the stream has been passed on. Nothing
+/// arrives before `not_before`. If writing to `far` fails, the failure is reported after the delay of `back`.
 ///
 /// # Errors
 /// Either end has failed, and the delay to the other end has passed.
@@ -58,7 +58,7 @@ async fn take(
     loop {
         let read = tokio::select! {
             read = near.read(&mut buffer) => read,
-            // The writing half has ended.
+            // Stop reading, because the task that writes to the far end has ended.
             () = sender.closed() => return,
         };
         let bytes = read.as_ref().copied().unwrap_or(0);
@@ -67,7 +67,8 @@ async fn take(
             Ok(0) => InTransit::End,
             Err(_) => InTransit::Break,
             Ok(bytes) => {
-                // Charge a minimum, because a tiny chunk costs more memory than its bytes.
+                // Charge a minimum against the limit on bytes in flight, because a tiny chunk costs more memory than
+                // its bytes.
                 let charge = bytes.max(CHUNK_CHARGE_MIN) as u32;
                 let Ok(permit) = Arc::clone(&quota).acquire_many_owned(charge).await else { return };
                 InTransit::Bytes { bytes: Bytes::copy_from_slice(&buffer[..bytes]), _permit: permit }

@@ -16,14 +16,14 @@ use super::alarm::Alarm;
 use super::line::Line;
 use super::pump::{Broken, carry};
 
-/// The two directions between the dialling process and the target.
+/// The emulated paths from the dialling process to the target, and back.
 #[derive(Clone, Debug)]
 pub(super) struct Route {
     pub(super) there: Arc<Line>,
     pub(super) back: Arc<Line>,
 }
 
-/// A listener and the connections through it. Dropping it closes them.
+/// A delaying TCP proxy: a listener and the connections through it. Dropping it closes them.
 #[derive(Debug)]
 pub(super) struct Relay {
     address: SocketAddr,
@@ -57,7 +57,7 @@ async fn accept(listener: TcpListener, target: SocketAddr, route: Route, alarm: 
         let near = tokio::select! {
             accepted = listener.accept() => match accepted {
                 Ok((near, _)) => near,
-                // For example, file descriptors ran out; other connections will free some.
+                // Accepting fails if file descriptors run out, for example. Wait until other connections free some.
                 Err(_) => {
                     tokio::time::sleep(ACCEPT_PAUSE).await;
                     continue;

@@ -1,4 +1,5 @@
-//! Fetches the missing blocks of one channel from the best source so far: first the headers, then the blocks.
+//! Fetches the missing blocks of one channel from the member that has answered best so far: first the headers, then the
+//! blocks.
 
 mod blocks;
 
@@ -36,25 +37,26 @@ pub(super) struct ChannelCatchUp {
     answer_timeout: Duration,
     /// An estimate of the size of recent blocks, which determines how many are requested at once.
     usual_block_bytes: usize,
-    /// The index of the source that is being asked.
+    /// The index in `Shared::sources` of the node that is being asked for blocks.
     source: usize,
-    /// The connection to the current source, if one is open.
+    /// The connection to the node that is being asked, if one is open.
     reading: Option<Reading>,
-    /// A permit to be among the channels that fetch at once. Held only while a source is asked, so that a channel whose
-    /// blocks nobody has keeps no other channel waiting.
+    /// This channel's permit from the semaphore that limits how many channels fetch at once. It is held only while a
+    /// node is being asked, so that a channel whose blocks nobody has keeps no other channel waiting.
     place: Option<OwnedSemaphorePermit>,
     placed_at: Instant,
-    /// When a source last delivered something that was missing.
+    /// When a missing header or block last arrived.
     progress: Instant,
-    /// The sources that have failed since `progress`.
+    /// The indices of the nodes that have failed to answer usefully since `progress`.
     failed: BTreeSet<usize>,
-    /// Whether one of the failed sources has said that it lacks a block.
+    /// Whether one of the nodes in `failed` has said that it lacks a block.
     is_lacked: bool,
-    /// Set if all sources have failed, and at least one because it lacks a block.
+    /// Set if all other members have failed to supply the blocks, and at least one because it lacks them.
     pub(super) is_starved: Arc<AtomicBool>,
-    /// For each source whose latest attempts were all refused, the time of the first refusal.
+    /// For each node that has refused all of our latest requests, the time of the first refusal.
     refusing: BTreeMap<usize, Instant>,
-    /// Set if all sources have failed, and one has been refusing for as long as the longest answer timeout.
+    /// Set if all other members have failed to supply the blocks, and one has been refusing our requests for
+    /// `answer_timeout_max`.
     pub(super) is_refused: Arc<AtomicBool>,
 }
 
@@ -104,7 +106,7 @@ impl ChannelCatchUp {
         self.ledger.missing().is_some()
     }
 
-    /// Fetches until nothing is missing; the tip may move up meanwhile.
+    /// Fetches blocks until the ledger lacks none. The range of missing blocks may grow meanwhile.
     pub(super) async fn fetch_all(&mut self) -> Result<(), Fault> {
         let (ledger, mut heights) = (Arc::clone(&self.ledger), self.ledger.watch());
         loop {
@@ -123,8 +125,8 @@ impl ChannelCatchUp {
             if let Some(fetched) = fetched.filter(|_| ledger.first() == first) {
                 fetched?;
             } else {
-                // The ledger was fast-forwarded to a later block, or another group of the channel has supplied the
-                // blocks.
+                // The fetch has become needless: the ledger has skipped ahead to a later block, or another group of the
+                // channel has supplied the blocks.
                 self.close_connection();
                 self.on_progress();
             }
@@ -134,7 +136,8 @@ impl ChannelCatchUp {
         Ok(())
     }
 
-    /// Fetches the blocks in `missing`, section by section. Ends early if the ledger gets blocks in another way.
+    /// Fetches the blocks in `missing`, in sections of at most `SECTION_BLOCKS`. Ends early if the ledger gets blocks
+    /// in another way.
     async fn fetch_missing(&mut self, missing: Missing) -> Result<(), Fault> {
         let Missing { from, tip } = missing;
         tracing::info!(channel = %self.channel, from, to = tip.number, "fetching the blocks that are missing here");
@@ -159,8 +162,8 @@ impl ChannelCatchUp {
         self.is_refused.store(false, Ordering::Relaxed);
     }
 
-    /// Follows the hash links from the tip down to the ledger. Returns the lowest section, and the last block of each
-    /// higher section.
+    /// Verifies the hash chain from the newest missing block down to the ledger. To bound memory, it returns only the
+    /// hashes of the lowest section of blocks, and the last block of each higher section.
     async fn survey(&mut self, missing: Missing) -> Result<Option<(Section, Vec<Tip>)>, Fault> {
         let (mut top, mut tops) = (missing.tip, Vec::new());
         loop {
@@ -175,7 +178,7 @@ impl ChannelCatchUp {
         }
     }
 
-    /// The fetched chain must continue the stored one.
+    /// Checks that `ground`, the block that the fetched headers lead down to, is the one that the ledger stores.
     fn check_continues_ledger(&self, ground: Tip) -> Result<(), Fault> {
         let stored = self.ledger.read(ground.number)?.map(|stored| stored.header.hash());
         if stored != Some(ground.header_hash) {
@@ -184,8 +187,9 @@ impl ChannelCatchUp {
         Ok(())
     }
 
-    /// Fetches the header hashes of the blocks from `from` to `top`. `None` if a source fails and block `from` has
-    /// meanwhile reached the ledger, since the sources may have pruned only blocks that this node does not need.
+    /// Fetches the header hashes of the blocks from `from` to `top`. Gives up with `None` if a node fails and block
+    /// `from` has meanwhile reached the ledger, since the other nodes may have pruned only blocks that this node does
+    /// not need.
     async fn link(&mut self, from: u64, top: Tip) -> Result<Option<Section>, Fault> {
         let mut section = Section::new(from, top);
         self.choice.turn_to(Wanted::Links);
@@ -214,11 +218,11 @@ impl ChannelCatchUp {
                 .map_err(|broken| Failure::Misbehaved((Misbehaviour::WrongHeader, broken.to_string())))?;
             self.on_progress();
         }
-        // A correct source stops early only where it lacks the next block.
+        // A correct node sends fewer headers than requested only if it lacks the next block.
         if links.len() < count { Err(Failure::Lacks) } else { Ok(()) }
     }
 
-    /// Sends a request to the current source, connecting first if necessary.
+    /// Sends a request to the currently chosen node, connecting first if necessary.
     async fn ask(&mut self, ask: &Ask) -> Result<(), Failure> {
         let (source, group) = (&self.shared.sources[self.source], self.shared.group.id());
         let asking = async {
@@ -249,7 +253,8 @@ impl ChannelCatchUp {
         }
     }
 
-    /// Handles a failure: closes the connection, and avoids the current source for a time that depends on the failure.
+    /// Handles a failed request: closes the connection, and avoids the node that was asked for a time that depends on
+    /// the kind of failure.
     fn leave(&mut self, failure: Failure) -> Result<(), Fault> {
         let shared = Arc::clone(&self.shared);
         let (limits, is_ours) = (&shared.limits, matches!(failure, Failure::Ours(_)));
@@ -259,7 +264,8 @@ impl ChannelCatchUp {
             self.refusing.remove(&self.source);
         }
         let avoided = match failure {
-            // The source is not at fault, but avoiding it briefly provides the pause before the token is tried again.
+            // Our own HSM has failed. The other node is not at fault, but avoiding it briefly gives a pause before the
+            // HSM is tried again.
             Failure::Ours(Fault::Token(_)) => limits.backoff_after_missing_block,
             Failure::Ours(fault) => return Err(fault),
             Failure::Unclear => return Ok(()),
@@ -303,7 +309,7 @@ impl ChannelCatchUp {
             let is_lasting = self.refusing.values().any(|since| since.elapsed() >= limits.answer_timeout_max);
             self.is_refused.store(have_all_failed && is_lasting, Ordering::Relaxed);
         }
-        // Whatever the failed source still sends would match no request.
+        // Close the connection, because whatever the failed node still sends would match no request.
         self.close_connection();
         self.place = None;
         self.choice.avoid(self.source, Instant::now() + avoided);
@@ -316,9 +322,10 @@ impl ChannelCatchUp {
         self.shared.sources[self.source].record().complain(misbehaviour, &detail);
     }
 
-    /// Switches to the best source. Waits while all are avoided.
+    /// Switches to the best node to fetch from. Waits while all nodes are avoided because of recent failures.
     async fn choose_source(&mut self) {
-        // Give up the permit from time to time, so that a long chain does not keep other channels waiting.
+        // Only a few channels may fetch at once. Give up this channel's permit from time to time, so that a long chain
+        // does not keep the others waiting.
         if self.place.is_some() && self.placed_at.elapsed() > TURN && self.shared.places.available_permits() == 0 {
             self.close_connection();
             self.place = None;
@@ -343,15 +350,16 @@ impl ChannelCatchUp {
                 tracing::warn!(channel = %self.channel, height,
                     "nobody gives the blocks that are missing here (docs/pruning.md#a-node-that-is-stuck)");
             }
-            // If there are no sources at all, this loop runs until it is cancelled.
+            // Wait until an avoided node may be asked again. If the group has no other member, this loop runs until it
+            // is cancelled.
             let retry = self.choice.next_free().unwrap_or(now + STUCK_LOG_INTERVAL);
             sleep_until(retry).await;
         }
     }
 }
 
-/// How long a fetch may go on after the last missing block is stored. A fetch that stored that block itself ends
-/// sooner.
+/// How long a fetch may go on after the last missing block is stored, before it is cancelled. A fetch that has stored
+/// that block itself ends sooner; the limit is for one that got the block in another way.
 const LAST_STEPS_MAX: Duration = Duration::from_secs(5);
 
 fn out_of_place() -> Failure {

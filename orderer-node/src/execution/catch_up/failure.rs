@@ -1,4 +1,4 @@
-//! Why blocks from a source do not reach the ledger.
+//! The ways in which fetching missing blocks from another node, the *source*, can fail.
 
 use block_store::ledger::LedgerError;
 use frontend_client::misbehaviour::Misbehaviour;
@@ -6,7 +6,7 @@ use frontend_client::misbehaviour::Misbehaviour;
 use super::reading::ReadingError;
 use crate::fault::Fault;
 
-/// Why fetching from a source stops.
+/// Why fetching blocks from a source (another member of the group) has stopped.
 pub(super) enum Failure {
     /// The source did something that no correct node does.
     Misbehaved(Complaint),
@@ -18,7 +18,8 @@ pub(super) enum Failure {
     Lacks,
     /// The connection failed, or the source refused it.
     Away(ReadingError),
-    /// The next blocks have no certificate, and more sources must report their metadata values first.
+    /// The next blocks have no certificate, so it is unclear which metadata value this node must sign. More members
+    /// must be asked for theirs first.
     Unclear,
     /// A fault of this node, not of the source.
     Ours(Fault),

@@ -1,4 +1,4 @@
-//! Flow control for the blocks that one source sends to the ledger.
+//! Flow control for the missing blocks that are fetched from one node, the *source*.
 //!
 //! Bounds the outstanding requests and the blocks that are being verified. Does no I/O.
 
@@ -24,15 +24,15 @@ pub(super) type VerifyResult = Result<Verified, Failure>;
 
 /// Tracks the blocks that are requested from one source or are being verified.
 pub(super) struct Flow {
-    /// The rules in force for the block that is stored next.
+    /// The verification rules of the configuration in force for the block that is stored next.
     pub(super) rules: Arc<Rules>,
     /// The requested ranges that are not complete yet, oldest first.
     asks: VecDeque<Range<u64>>,
-    /// The first block that was not asked for.
+    /// The number of the first block that has not been requested yet.
     unasked: u64,
     /// The next block that is expected from the source.
     coming: u64,
-    /// When the source began the oldest request, and the deadline for its answer.
+    /// When the source could begin to answer the oldest open request. `until` is the deadline for that answer.
     began: Instant,
     until: Instant,
     /// The running verifications, in block order.
@@ -40,15 +40,15 @@ pub(super) struct Flow {
     verifying_bytes: usize,
 }
 
-/// How an answer ended.
+/// A summary of the source's answer to one request for a range of blocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Answered {
     /// The number of blocks in the answer.
     pub(super) blocks: u64,
     /// The time since the source began to answer the request.
     pub(super) time: Duration,
-    /// Set if the answer was truncated while later requests were outstanding. Those would leave a gap, so they must be
-    /// replaced.
+    /// Set if the answer was truncated while later requests were outstanding. Their answers would leave a gap, so the
+    /// blocks must be requested again.
     pub(super) is_cut_short: bool,
 }
 
@@ -80,7 +80,8 @@ impl Flow {
         Some(self.unasked..(top + 1).min(self.unasked + count as u64))
     }
 
-    /// Notes a request. Its timeout starts when the source has answered the requests before it.
+    /// Records that `blocks` were requested. The request's timeout starts when the source has answered all earlier
+    /// ones.
     pub(super) fn on_asked(&mut self, blocks: Range<u64>, now: Instant, answer_timeout: Duration) {
         if self.asks.is_empty() {
             (self.began, self.until) = (now, now + answer_timeout);
@@ -94,12 +95,12 @@ impl Flow {
         self.asks.is_empty()
     }
 
-    /// Is anything in flight?
+    /// Whether any request is unanswered, or any block is still being verified.
     pub(super) fn is_in_flight(&self) -> bool {
         !self.asks.is_empty() || !self.verifying.is_empty()
     }
 
-    /// The deadline of the current answer.
+    /// The deadline for the answer to the oldest open request.
     pub(super) const fn until(&self) -> Instant {
         self.until
     }
@@ -109,7 +110,7 @@ impl Flow {
         self.until += time;
     }
 
-    /// Whether part of the current answer has arrived.
+    /// Whether at least one block of the oldest open request has arrived.
     pub(super) fn has_begun(&self) -> bool {
         self.asks.front().is_some_and(|blocks| self.coming > blocks.start)
     }
@@ -124,7 +125,7 @@ impl Flow {
         number == self.coming && self.asks.front().is_some_and(|blocks| blocks.contains(&number))
     }
 
-    /// The expected block has arrived, with a body of `bytes` bytes, and is being verified.
+    /// Records that the expected block has arrived, with a body of `bytes` bytes, and is being verified.
     pub(super) fn on_block(&mut self, bytes: usize, verifying: BoxFuture<'static, VerifyResult>) {
         self.coming += 1;
         self.verifying_bytes += bytes;
@@ -181,7 +182,8 @@ impl Flow {
     }
 
     fn on_verified(&mut self, result: &VerifyResult) {
-        // Nothing is accepted after a refused block, so its size does not matter.
+        // A block that failed verification counts as 0 bytes. No later block is accepted, so the count does not matter
+        // then.
         self.verifying_bytes -= result.as_ref().map_or(0, Verified::bytes);
     }
 }

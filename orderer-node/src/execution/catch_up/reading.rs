@@ -1,4 +1,4 @@
-//! A reader's connection to one source.
+//! This node's connection to another node, the *source*, from which it fetches missing blocks.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use tokio::time::{Instant, timeout};
 use super::limits::CLOSING_MAX;
 use super::source::Connection;
 
-/// An open connection to a source that has accepted the read request.
+/// An open connection to a node that has agreed to serve blocks to this node.
 pub(super) struct Reading {
     reader: FrameReader<ReadHalf<Box<dyn Connection>>>,
     writer: FrameWriter<WriteHalf<Box<dyn Connection>>>,
@@ -34,7 +34,7 @@ pub(super) enum ReadingError {
 }
 
 impl Reading {
-    /// Sends the read request and waits for the welcome.
+    /// Opens the protocol on `io`: asks to read the blocks of `group`, and waits until the other node accepts.
     pub(super) async fn begin(io: Box<dyn Connection>, group: GroupId) -> Result<Self, ReadingError> {
         let (reading, writing) = tokio::io::split(io);
         let mut reading =
@@ -60,7 +60,7 @@ impl Reading {
         }
     }
 
-    /// The next message, unless nothing of it comes for `silence_max`, or it takes longer than `time_max`.
+    /// Reads the next message. `None` if no byte of it arrives for `silence_max`, or it takes longer than `time_max`.
     pub(super) async fn next_within(
         &mut self,
         silence_max: Duration,
@@ -78,7 +78,7 @@ impl Reading {
 
     /// Closes the connection cleanly, so that the source does not consider it broken.
     pub(super) async fn close(mut self) {
-        // If closing times out, the source sees a broken connection.
+        // Ignore a timeout. The other node then merely sees a broken connection.
         let _ = timeout(CLOSING_MAX, self.writer.shutdown()).await;
     }
 

@@ -14,12 +14,12 @@ pub(super) struct Section {
     hashes: Vec<[u8; 32]>,
 }
 
-/// A link whose header hash differs from the one that the chain requires for that block.
+/// A fetched header does not have the hash that the next block names. Holds the number of its block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the header of block {0} does not have the hash that the chain says")]
 pub(super) struct BrokenLink(u64);
 
-/// What the header of a block must be.
+/// The number and hashes that a fetched block must have, as the verified hash chain dictates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Expected {
     pub(super) number: u64,
@@ -33,13 +33,14 @@ impl Section {
         Self { from, top: top.number, hashes: vec![top.header_hash] }
     }
 
-    /// The block whose link is needed next, and how many links are still needed. `None` when the section is complete.
+    /// The number of the block whose header is needed next, and how many headers are still needed. `None` when the
+    /// section is complete.
     pub(super) fn wanted(&self) -> Option<(u64, u64)> {
         let last = self.lowest().number;
         (last >= self.from).then(|| (last, last - self.from + 1))
     }
 
-    /// Verifies the link of the lowest known block, and so learns the hash of the block below it.
+    /// Verifies the header fields in `link` against the lowest known hash, and so learns the hash of the block below.
     pub(super) fn push(&mut self, link: &Link) -> Result<(), BrokenLink> {
         let Tip { number, header_hash: known } = self.lowest();
         if header_hash(number, &link.previous_hash, &link.data_hash) != known {

@@ -1,4 +1,4 @@
-//! What the catch-ups of all channels of a group share.
+//! The state that the block fetches of all channels of one group share.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;

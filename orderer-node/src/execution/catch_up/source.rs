@@ -1,4 +1,4 @@
-//! The choice of the source to fetch blocks from.
+//! The *sources*, the other nodes from which missing blocks can be fetched, and the choice among them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use replica_host::tls::identity::TlsIdentity;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::Instant;
 
-/// A byte stream to a source.
+/// A byte stream to another node, over which blocks are fetched.
 pub trait Connection: AsyncRead + AsyncWrite + Unpin + Send {}
 
 impl<IO: AsyncRead + AsyncWrite + Unpin + Send> Connection for IO {}
@@ -75,14 +75,15 @@ impl BlockSource {
     }
 }
 
-/// Chooses a source by its past answers. Reads no clock.
+/// Chooses which node to fetch blocks from, by the speed and the failures of its past answers. Reads no clock.
 #[derive(Debug)]
 pub(super) struct SourceChoice {
     states: Vec<SourceState>,
     wanted: Wanted,
 }
 
-/// The kind of request. A source's pace is tracked for each kind, or fast headers would make up for slow blocks.
+/// The kind of request: for headers (`Links`) or for whole blocks. A node's speed is tracked for each kind, or fast
+/// headers would make up for slow blocks.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Wanted {
     Links,
@@ -92,10 +93,10 @@ pub(super) enum Wanted {
 #[derive(Clone, Copy, Debug, Default)]
 struct SourceState {
     avoided_until: Option<Instant>,
-    /// Set if the source has lacked a block. The other sources are then preferred.
+    /// Set if this source has lacked a block. The other sources are then preferred, at least until this time.
     last_until: Option<Instant>,
-    /// The source's recent times, indexed by [`Wanted`]: for all links of a request, and for one block. Zero at first,
-    /// so that every source is tried once.
+    /// The source's recent answer times, indexed by [`Wanted`]: for a whole request of headers, and for one block. Zero
+    /// at first, so that every source is tried once.
     paces: [Duration; 2],
 }
 
@@ -114,8 +115,8 @@ impl SourceChoice {
         self.wanted = wanted;
     }
 
-    /// The fastest source that is neither avoided nor put last. The current one stays unless another is much faster,
-    /// because a new connection takes time.
+    /// The index of the best source that is not being avoided: preferably one that has not lacked a block, and then the
+    /// fastest. The `current` one stays unless another is more than twice as fast, because a new connection takes time.
     pub(super) fn best(&self, current: usize, now: Instant) -> Option<usize> {
         let pace = |state: &SourceState| state.paces[self.wanted as usize];
         let free = self.states.iter().enumerate().filter(|(_, state)| state.is_free(now));
@@ -135,14 +136,14 @@ impl SourceChoice {
         self.states[source].avoided_until = Some(until);
     }
 
-    /// Ranks `source` behind all others, until the first progress after `until`. Otherwise two fast sources that have
-    /// pruned a block could take turns for ever.
+    /// Ranks `source`, which has lacked a block, behind the others until the first progress after `until`. Otherwise
+    /// two fast sources that have pruned the block could take turns for ever.
     pub(super) fn put_last(&mut self, source: usize, until: Instant) {
         self.states[source].last_until = Some(until);
     }
 
-    /// Restores the rank of the sources whose time at the back has passed. Otherwise a slow source would stay ahead of
-    /// a fast one that was merely behind.
+    /// Ends the demotions by [`Self::put_last`] whose time has passed. Otherwise a slow source would stay ahead of a
+    /// fast one that had merely lagged for a moment.
     pub(super) fn on_progress(&mut self, now: Instant) {
         for state in &mut self.states {
             state.last_until = state.last_until.filter(|until| *until > now);
@@ -154,8 +155,8 @@ impl SourceChoice {
         self.on_timed(source, pace);
     }
 
-    /// Records the time of an answer. The estimate falls by at most half each time, because a source can make the last
-    /// of its pipelined answers seem to take no time.
+    /// Records how long an answer of `source` took. The estimate falls by at most half each time, because a source can
+    /// make the last of its pipelined answers seem to take no time.
     pub(super) fn on_timed(&mut self, source: usize, pace: Duration) {
         let known = &mut self.states[source].paces[self.wanted as usize];
         *known = pace.max(*known / 2);

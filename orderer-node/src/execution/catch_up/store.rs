@@ -32,19 +32,21 @@ pub(super) struct BlockStore {
     pub(super) group: Arc<OrderingGroup>,
     pub(super) signer: BlockSigner,
     pub(super) style: SignatureStyle,
-    /// The last block that was made before this group took the channel up.
+    /// The last block that was made before this group began to order the channel.
     pub(super) taken_up_at: u64,
-    /// The metadata values that the sources report for blocks without a certificate.
+    /// The metadata values that other members report for blocks without a certificate. They determine which value this
+    /// node signs.
     pub(super) votes: Mutex<MetadataVotes>,
 }
 
 /// How blocks are verified under one configuration. Valid until the next config block.
 pub(super) struct Rules {
     last_config: u64,
-    /// `None` if this release cannot read the configuration, or it is another group's. No certificate is accepted then.
+    /// Verifies this group's block certificates. `None` if this release cannot read the configuration, or it belongs to
+    /// another group. No certificate of this group is accepted then.
     verifier: Option<CertificateVerifier>,
-    /// The last block made before this group, and the verifier for blocks up to that one. They count as certified if a
-    /// peer would accept them.
+    /// The last block that was made before this group ordered the channel, and the verifier for the blocks up to that
+    /// one. They count as certified if a peer would accept them.
     others: Option<(u64, BlockVerifier)>,
 }
 
@@ -53,7 +55,8 @@ pub(super) struct Verified {
     expected: Expected,
     given: FetchedBlock,
     source: ReplicaId,
-    /// The rules under which the block's signatures were verified. Storing an earlier config block makes them outdated.
+    /// The rules under which the block's signatures were verified. If a config block is stored before this block, it
+    /// must be verified again.
     rules: Arc<Rules>,
     signed: Result<Signed, Failure>,
     is_config: bool,
@@ -63,18 +66,18 @@ pub(super) struct Verified {
 struct Signed {
     /// The encoded block, with only this node's signature.
     encoded: Bytes,
-    /// The content of the block's signatures slot, if the block came with a certificate.
+    /// The content of the block's SIGNATURES metadata, if the block came with enough signatures for a certificate.
     certificate: Option<Bytes>,
     complaint: Option<Complaint>,
 }
 
-/// What came with a block in its signatures slot.
+/// The verdict on the signatures that came with a fetched block.
 enum Signatures {
-    /// A certificate.
+    /// Enough valid signatures to form a certificate.
     Complete(Metadata),
     /// Too few signatures for a certificate.
     Few,
-    /// Nothing that could be verified.
+    /// The signatures could not be checked, because there is no verifier for the configuration in force.
     Unknown,
 }
 
@@ -90,7 +93,7 @@ pub(super) struct Put {
 /// A block that was stored.
 pub(super) struct Stored {
     pub(super) is_certified: bool,
-    /// Misbehaviour in what came with the block. The block itself is correct.
+    /// Set if the sender attached invalid signatures or metadata. The block itself is correct.
     pub(super) complaint: Option<Complaint>,
 }
 
@@ -150,8 +153,8 @@ impl BlockStore {
         Ok(Signed { encoded, certificate, complaint })
     }
 
-    /// Stores blocks that follow the ledger's newest one, in this order, under the rules in force for the first of
-    /// them. Blocks the thread.
+    /// Appends verified blocks to the ledger in order, up to the first failure. `rules` must be those in force for the
+    /// first block. Does blocking file I/O.
     pub(super) fn put(&self, blocks: Vec<Verified>, rules: Arc<Rules>) -> Put {
         let mut put = Put { stored: Vec::new(), rules, outcome: Ok(()) };
         for verified in blocks {
@@ -188,7 +191,8 @@ impl BlockStore {
         Ok(Stored { is_certified, complaint })
     }
 
-    /// The rules for the successor of block `number`, which must be in the ledger. Blocks on file I/O.
+    /// The verification rules for the block after `number`. Block `number` must be in the ledger. Does blocking file
+    /// I/O.
     pub(super) fn rules_after(&self, number: u64) -> Result<Arc<Rules>, Failure> {
         let malformed = || Failure::Ours(Fault::Diverged { channel: self.channel.to_string(), number });
         let stored = self.ledger.read(number)?.ok_or_else(malformed)?;
@@ -208,7 +212,8 @@ impl BlockStore {
         Ok(Arc::new(Rules { last_config, verifier, others }))
     }
 
-    /// The verifier for the successor of block `number`, if that successor was made before this group.
+    /// If the block after `number` was made before this group ordered the channel: the last such block, and a verifier
+    /// that judges it as a peer would.
     fn rules_of_others(&self, number: u64) -> Option<(u64, BlockVerifier)> {
         let chain = (number < self.taken_up_at).then(|| VerifiedChain::below(&self.ledger, number + 1).ok())??;
         Some((self.taken_up_at, BlockVerifier::new(chain.config()?)))
@@ -223,19 +228,20 @@ impl Verified {
 }
 
 impl Rules {
-    /// Verifies the signatures that a source sent. A certificate authenticates the metadata value, but we check the
-    /// config block number in it ourselves: stored data depends on it, and on some channels one malicious node can make
-    /// a certificate.
+    /// Verifies the signatures that came with a fetched block, and that their metadata value names `last_config` as the
+    /// last config block. A certificate authenticates that value, but we check it ourselves: stored data depends on it,
+    /// and on some channels one malicious node can make a certificate.
     fn verify_signatures(&self, header: &BlockHeader, given: &Bytes, last_config: u64) -> Result<Signatures, String> {
         let decode = || Metadata::decode(given.clone()).map_err(|error| error.to_string());
         let (slot0, is_certified) = if let Some(verifier) = self.verifier_of_others(header.number) {
             let metadata = BlockMetadata { metadata: vec![given.clone()] };
             if verifier.verify_signatures(header, &metadata).is_err() {
-                // The members can still certify the block, if all of them sign the value that its makers signed.
+                // The earlier orderers' signatures do not suffice. The members can still certify the block, if all of
+                // them sign the metadata value that those orderers signed.
                 return Ok(Signatures::Few);
             }
             let slot0 = good_signatures(verifier, header, decode()?);
-            // Orderers before 1.4.1 signed no value.
+            // Fabric's orderers before v1.4.1 signed an empty metadata value, which names no config block to check.
             if slot0.value.is_empty() {
                 return Ok(Signatures::Complete(slot0));
             }

@@ -1,4 +1,4 @@
-//! Fetches the other members' later blocks before a group takes a channel over.
+//! Before a group takes a channel over from Fabric's orderers, fetches any later blocks that the other members have.
 //!
 //! Fabric's orderers do not all stop at the same block, and a block that one of them has may have reached peers. So a
 //! node that replaces one asks every other member for the blocks after its own newest. No header hash is known in
@@ -28,7 +28,7 @@ use super::reading::{Reading, ReadingError};
 use super::source::BlockSource;
 use crate::tasks::spawn_blocking;
 
-/// What the other members answered about their blocks.
+/// The result of asking the other members whether they have blocks after this node's newest.
 #[derive(Debug, Default)]
 pub struct TipAnswers {
     /// The members that have no block after our newest.
@@ -65,8 +65,8 @@ impl BlockCatchUp {
         heard
     }
 
-    /// Like [`Self::level`], but gives up once the channel opens. When the group has begun to order, a later block of
-    /// the old orderers would contradict the group's first block.
+    /// Like [`Self::level`], but gives up with `None` once the group has opened the channel. From then on, a further
+    /// block of Fabric's orderers would contradict the group's first block.
     pub(crate) async fn sync_tips_until_open(
         &self,
         channel: &ChannelId,
@@ -93,7 +93,7 @@ impl BlockCatchUp {
             let io = source.dial().await.map_err(ReadingError::from)?;
             Ok::<_, NoAnswer>(Reading::begin(io, self.shared.group.id()).await?)
         };
-        // The dial may first try an address that the member has left.
+        // Allow for two handshakes, because the dial may first try an address that the member has left.
         let mut reading =
             timeout(2 * HANDSHAKE_TIMEOUT + answer_timeout, beginning).await.map_err(|_| NoAnswer::Late)??;
         let mut chain = off_task(ledger, |ledger| Ok(VerifiedChain::below(ledger, ledger.height())?)).await?;
@@ -101,8 +101,8 @@ impl BlockCatchUp {
             let from = chain.next();
             reading.ask(&Ask::Blocks { channel: channel.clone(), from, count: BLOCKS_MAX as u16 }).await?;
             loop {
-                // Keep waiting while bytes arrive. A member wrongly taken for silent could be outvoted although it
-                // holds a block that peers have.
+                // Keep waiting as long as bytes arrive. If a slow member were taken for absent, the others could open
+                // the channel without a block that it holds and that peers already have.
                 let told = reading.next_within(answer_timeout, self.shared.limits.answer_timeout_max).await;
                 match told.ok_or(NoAnswer::Late)?? {
                     Told::Block(given) if given.number == chain.next() => {
@@ -130,8 +130,8 @@ impl BlockCatchUp {
         }
     }
 
-    /// Verifies a block that follows the chain's tip. `None` if the source has cut the block but still lacks its
-    /// certificate.
+    /// Verifies a fetched block that follows the newest block of `chain`. `None` if the other member has cut the block
+    /// but has too few signatures for it yet.
     fn verify_later(
         &self,
         channel: &ChannelId,

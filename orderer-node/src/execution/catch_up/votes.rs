@@ -1,4 +1,4 @@
-//! Asks the sources for the metadata values of blocks that came without a certificate.
+//! Asks the other members which metadata value they have signed, for fetched blocks that came without a certificate.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -13,7 +13,8 @@ use super::shared::Shared;
 use super::source::BlockSource;
 use super::store::BlockStore;
 
-/// Asks the sources until the metadata values of `blocks` are known, or no source is left to ask.
+/// Asks the other members until it is clear which metadata value to sign for each of `blocks`, or nobody is left to
+/// ask.
 pub(super) async fn collect(shared: &Shared, store: &BlockStore, blocks: Range<u64>, answer_timeout: Duration) {
     let poll = Poll { shared, store, answer_timeout, places: Semaphore::new(shared.group.view().f() + 1) };
     let mut asked = FuturesUnordered::new();
@@ -32,8 +33,8 @@ struct Poll<'a> {
     shared: &'a Shared,
     store: &'a BlockStore,
     answer_timeout: Duration,
-    /// Limits the sources that are read at once, since each costs the memory of a block. With `f + 1` permits, faulty
-    /// sources cannot hold them all.
+    /// Limits how many members are read from at once, since each costs the memory of a block. With `f + 1` permits,
+    /// faulty members cannot hold them all.
     places: Semaphore,
 }
 
@@ -49,8 +50,8 @@ impl Poll<'_> {
         }
     }
 
-    /// Records one source's metadata values. Returns `None` if the source fails, and leaves in `blocks` the range that
-    /// it has yet to answer.
+    /// Asks one member for `blocks`, and records their metadata values. Returns `None` if the member fails, and leaves
+    /// in `blocks` the range that it has yet to answer.
     async fn ask(&self, source: &BlockSource, blocks: &mut Range<u64>) -> Option<()> {
         let _place = self.places.acquire().await.ok()?;
         let group = self.shared.group.id();
@@ -68,8 +69,8 @@ impl Poll<'_> {
                 self.store.votes().record(given.number, source.record().replica(), &given.signatures);
                 blocks.start += 1;
             }
-            // Skip a block that the source has pruned. Its answers still count for later blocks, which may need our
-            // signature.
+            // If the member sent nothing, it has pruned block `from`. Skip that block: the member's answers still count
+            // for later blocks, which may need our signature.
             blocks.start = blocks.start.max(from + 1);
         }
         reading.close().await;

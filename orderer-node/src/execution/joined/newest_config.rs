@@ -1,8 +1,9 @@
 //! The newest configuration of a channel that is known at this node.
 //!
 //! Usually the newest configuration is the one in force. But the ledger may hold a config block a moment earlier, and
-//! after a restart until the replay has caught up. Conversely, the state is ahead of a ledger that lacks blocks.
-//! Readers are checked against the later of the two, so that no reader is sent the block that removes it.
+//! after a restart until the replay has caught up. Conversely, the replicated state is ahead of a ledger that lacks
+//! blocks. Whoever reads blocks is checked against the later of the two configurations, so that nobody is sent the
+//! block that takes their right away.
 
 use std::sync::{Arc, Mutex};
 
@@ -21,7 +22,7 @@ pub struct NewestConfig(Mutex<CachedLedgerConfig>);
 
 #[derive(Debug, Default)]
 struct CachedLedgerConfig {
-    /// The ledger's height at the last look.
+    /// The ledger's height when the cache was last refreshed.
     height: u64,
     /// The number of the last config block below `height`.
     config_block: Option<u64>,
@@ -43,8 +44,8 @@ impl NewestConfig {
 }
 
 impl CachedLedgerConfig {
-    /// Refreshes the cache from the ledger. A failed read is repeated at the next call. Until then the ledger cannot
-    /// serve the unreadable block either.
+    /// Refreshes the cached configuration from the ledger. A failed read is repeated at the next call. The stale entry
+    /// does no harm meanwhile, because the ledger cannot serve the unreadable block either.
     fn look(&mut self, ledger: &Ledger) {
         let height = ledger.height();
         if height == self.height {

@@ -1,4 +1,4 @@
-//! What the node tells the clients' side of a channel as its chain grows: configuration, level, metrics and traces.
+//! Reports the progress of a chain to the part of the node that serves clients: configuration, level, metrics, traces.
 
 use std::sync::Arc;
 
@@ -10,15 +10,16 @@ use tokio::time::Instant;
 use super::JoinedChannel;
 
 impl JoinedChannel {
-    /// Puts a configuration in force for clients, the directory of members and the guard. Execution reports every
-    /// configuration. The registrar reports those that no group at this node executes, after a takeover or a missed
-    /// move. Reports may arrive out of order, so an older configuration changes nothing.
+    /// Puts a configuration in force for serving clients, for the members' addresses and TLS keys, and for the checks
+    /// of further updates. A group reports each configuration that it executes. The registrar reports those that no
+    /// group at this node executes, after a takeover or a missed move. Reports may arrive out of order, so an older
+    /// configuration changes nothing.
     pub(crate) fn on_config(&self, config: impl Into<Arc<ChannelConfig>>) {
         self.served.install_config(config);
     }
 
-    /// Records the level that the group executes. Ignored once the channel has moved, because the former group's level
-    /// may still rise.
+    /// Records the level (version of the rules) at which the group orders this channel. Ignored once the channel has
+    /// moved to another group, because the former group's level may still rise.
     pub(crate) fn on_level(&self, level: Level) {
         if self.moved.borrow().is_none() {
             self.served.level().on_executed(level);

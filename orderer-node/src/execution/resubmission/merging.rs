@@ -1,7 +1,8 @@
 //! Merges the envelopes that one decision orders for a channel that has already moved.
 //!
-//! Each unmerged command may cost a synced spool file, and a decision can hold thousands of commands. The result
-//! depends only on the decision, so the spool recognises it after a restart.
+//! These envelopes must be resubmitted, and may be spooled to disk. Each unmerged command may cost one synced file, and
+//! a decision can hold thousands of commands. The result depends only on the decision, so after a restart the spool
+//! recognises what it already holds.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +11,8 @@ use blockcutter::limits::{BODY_BYTES_MAX, ENVELOPES_MAX};
 use bytes::Bytes;
 use fabric_proto::ChannelId;
 
-/// Appends each [`Output::LeftOver`] to the channel's previous one, as long as the spool can read that as one command.
+/// Appends the envelopes of each [`Output::LeftOver`] to the previous such output of the same channel, as long as the
+/// result still fits into one command, and so into one spool file.
 pub(crate) fn merge_left_overs(outputs: Vec<Output>) -> Vec<Output> {
     // For each channel, the index in `merged` and the size in bytes of its newest output.
     let mut newest = BTreeMap::<ChannelId, (usize, usize)>::new();
@@ -23,8 +25,8 @@ pub(crate) fn merge_left_overs(outputs: Vec<Output>) -> Vec<Output> {
                 && earlier.len() + envelopes.len() <= ENVELOPES_MAX
                 && *bytes + added <= MERGED_BYTES_MAX
             {
-                // Naming an earlier config sequence is harmless: the new group then validates the envelopes at
-                // delivery.
+                // The merged output names the lower of the two config sequences. That is harmless: the new group then
+                // validates the envelopes again when it executes them.
                 *lowest = u64::min(*lowest, *sequence);
                 earlier.extend_from_slice(envelopes);
                 *bytes += added;
@@ -37,7 +39,8 @@ pub(crate) fn merge_left_overs(outputs: Vec<Output>) -> Vec<Output> {
     merged
 }
 
-/// Bytes of envelopes in one merged output. Small, because an output that times out is resubmitted as a whole.
+/// The most bytes of envelopes in one merged output. Small, because after a timeout the whole output is resubmitted
+/// again.
 const MERGED_BYTES_MAX: usize = 1 << 20;
 
 const _: () = assert!(MERGED_BYTES_MAX < BODY_BYTES_MAX / 2);

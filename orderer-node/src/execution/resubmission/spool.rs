@@ -1,4 +1,4 @@
-//! The on-disk spool of envelopes that cannot be resubmitted yet.
+//! The *spool*: files that hold envelopes of a moved channel which its new group cannot take yet.
 //!
 //! Spooled envelopes hold back no checkpoint, which matters because the old group still orders its other channels. Each
 //! file holds a checksum and one command's envelopes, encoded as that command. It is deleted once the channel has taken
@@ -23,21 +23,23 @@ use tokio_util::sync::CancellationToken;
 
 use super::spool_index::SpoolIndex;
 
-/// The spool folder of one group. Its methods do file I/O.
+/// One group's folder of envelopes that wait for resubmission to another group. Its methods do file I/O.
 #[derive(Debug)]
 pub struct Spool {
-    /// How long a new group may take before envelopes are spooled, and the interval of retries from the spool.
+    /// How long a channel's new group may take to accept envelopes before they are spooled. Also the interval of
+    /// retries from the spool.
     pub(super) after: Duration,
     disk: Arc<dyn Disk>,
     pub(crate) index: SpoolIndex,
     /// The number of the next file. Locked while that file is written.
     next: Mutex<u64>,
-    /// The channel and the error of each pending command that could not be written.
+    /// The channel and the error for each batch of envelopes that waits in memory because it could not be spooled.
     unkept: Mutex<Vec<Weak<(ChannelId, String)>>>,
 }
 
 impl Spool {
-    /// Opens the folder. Damaged files are left alone: only the other members can resubmit their content.
+    /// Opens the spool folder and indexes its files. Damaged files are left alone: only the other members can resubmit
+    /// their content.
     pub fn open(disk: Arc<dyn Disk>, after: Duration) -> Result<Self, DiskError> {
         let (index, mut next) = (SpoolIndex::default(), 0);
         for name in disk.list()? {
@@ -49,7 +51,7 @@ impl Spool {
             };
             next = next.max(number.saturating_add(1));
             let found = match read_if_intact(&*disk, number) {
-                // A bad sector must not keep the group from starting.
+                // Skip a file that is unreadable for good, because a bad sector must not keep the group from starting.
                 Err(error) if error.is_loss() => {
                     tracing::error!(name, %error, "cannot read what a channel left over when it moved");
                     None
@@ -75,8 +77,8 @@ impl Spool {
         unkept.iter().filter_map(Weak::upgrade).map(Arc::unwrap_or_clone).collect()
     }
 
-    /// Records a failed write, until the returned handle is dropped. A later write cannot be relied on to clear the
-    /// record, because the envelopes may yet be resubmitted from memory.
+    /// Records a failure to spool envelopes, for as long as the returned handle lives. A later successful write cannot
+    /// be relied on to clear the record, because the envelopes may yet be resubmitted from memory.
     pub(super) fn note_unkept(&self, channel: &ChannelId, error: &DiskError) -> Arc<(ChannelId, String)> {
         let note = Arc::new((channel.clone(), error.to_string()));
         let mut unkept = self.unkept.lock().unwrap_or_else(PoisonError::into_inner);
@@ -85,7 +87,7 @@ impl Spool {
         note
     }
 
-    /// Makes envelopes durable, unless they are discarded.
+    /// Writes envelopes durably to a new spool file, unless `discarded` is cancelled or an identical file exists.
     pub(super) fn keep(&self, envelopes: &Envelopes, discarded: &CancellationToken) -> Result<(), DiskError> {
         let (channel, encoded) = (&envelopes.channel, encode(envelopes));
         let digest: [u8; 32] = Sha256::digest(&encoded).into();
@@ -117,7 +119,7 @@ impl Spool {
         Ok(())
     }
 
-    /// Deletes the files of a channel whose chain is closed.
+    /// Deletes the spool files of a channel whose chain has been closed for good.
     pub(super) fn discard(&self, channel: &ChannelId) -> Result<(), DiskError> {
         // Wait for any write in progress, which may be for this channel.
         let _writing = self.next.lock().unwrap_or_else(PoisonError::into_inner);
@@ -176,7 +178,7 @@ fn decode(bytes: Bytes) -> Option<Envelopes> {
     }
 }
 
-/// A longer file is damaged and is not read, since no command is this long.
+/// A longer spool file counts as damaged and is not read, since no command is this long.
 const FILE_BYTES_MAX: u64 = 1 << 30;
 
 const SUFFIX: &str = ".left-over";

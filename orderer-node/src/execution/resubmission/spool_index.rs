@@ -1,4 +1,5 @@
-//! The in-memory index of a spool's files by channel. No lookup for a single command scans all files.
+//! The in-memory index, by channel, of the files in which envelopes wait for resubmission. It spares each lookup a scan
+//! of all files.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -70,7 +71,8 @@ impl SpoolIndex {
         self.backlogs().iter().filter_map(|(channel, backlog)| Some((channel.clone(), of_oldest(backlog)?))).collect()
     }
 
-    /// Must the node stop acknowledging envelopes of this channel in the group?
+    /// Whether this channel's spooled envelopes have reached `SPOOLED_BYTES_MAX`. The node must then stop acknowledging
+    /// the channel's envelopes in this group.
     pub(crate) fn is_full(&self, channel: &ChannelId) -> bool {
         self.backlogs().get(channel).is_some_and(|backlog| backlog.bytes >= SPOOLED_BYTES_MAX)
     }
@@ -106,7 +108,8 @@ impl SpoolIndex {
 /// group.
 pub(crate) const SPOOLED_BYTES_MAX: usize = 256 << 20;
 
-/// File sizes are rounded up to a multiple of this. That bounds the number of files, and so the size of the index.
+/// The index rounds the size of each spool file up to a multiple of this. So the limit on bytes also bounds the number
+/// of files, and the size of the index.
 const DISK_BLOCK_BYTES: usize = 4096;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! The gRPC calls of clients, under Fabric's names.
+//! Metrics of the gRPC calls of clients, under Fabric's names.
 
 use frontend_shim::channels::traffic::{CallSnapshot, PoolSnapshot};
 
@@ -62,7 +62,7 @@ fn requests(families: &mut Families, kind: &str, methods: &[&CallSnapshot]) {
     );
 }
 
-/// Fabric writes the dots in the name of a service as underscores.
+/// A sample with the labels `service` and `method`. As in Fabric, dots in the service's name become underscores.
 fn labelled(value: u64, calls: &CallSnapshot) -> Sample {
     let (service, method) = calls.method.path().trim_start_matches('/').split_once('/').unwrap_or_default();
     Sample::new(value).label("service", service.replace('.', "_")).label("method", method)

@@ -21,7 +21,8 @@ pub(super) fn render(families: &mut Families, snapshot: &Snapshot) {
         joined().map(|channel| Sample::new(channel.status.metric()).label("channel", &channel.id)),
     );
     let served = || snapshot.node.client_side.channels.iter();
-    // Only a channel that is served has blocks that wait for their certificates, and only its report counts them.
+    // For a channel that is served, prefer the height in its report. Only such a channel has blocks that still wait for
+    // enough signatures, and only that report counts them.
     let mut heights: BTreeMap<&str, u64> = joined().map(|channel| (channel.id.as_str(), channel.height)).collect();
     heights.extend(served().map(|channel| (channel.id.as_str(), channel.height)));
     families.gauge(
@@ -61,7 +62,8 @@ pub(super) fn render(families: &mut Families, snapshot: &Snapshot) {
     let refusing: BTreeSet<_> = services.iter().filter(|it| !it.takes_envelopes()).map(|it| &it.channel).collect();
     let open = served().filter(|channel| channel.state == "open" && !refusing.contains(&channel.id));
     let open: BTreeSet<&str> = open.map(|channel| channel.id.as_str()).collect();
-    // Operators alert on 0, so a follower that is not meant to take envelopes has no series.
+    // Operators alert when `ordering_channel_open` is 0, so a follower that is not meant to take envelopes has no
+    // series.
     let meant = joined().filter(|it| it.relation != ConsensusRelation::Follower || it.status == ChannelStatus::Failed);
     let meant: BTreeSet<&str> = meant.map(|it| it.id.as_str()).chain(served().map(|it| it.id.as_str())).collect();
     families.gauge(
@@ -95,8 +97,8 @@ fn blocks(families: &mut Families, channels: &[ChannelMeasurements]) {
     );
 }
 
-/// What Fabric tells by channel, although a group orders several. Fabric has these on channels of type BFT only; the
-/// first release had them on all, so they stay there.
+/// Adds Fabric's `consensus_BFT_*` metrics. They are labelled by channel, although a group orders several. Fabric has
+/// them only on channels of type BFT. Release 0.1.0 had them on all channels, so they stay on all.
 fn consensus(families: &mut Families, snapshot: &Snapshot) {
     let by_channel = |sample: &dyn Fn(&OrderingReport) -> Option<Sample>| -> Vec<Sample> {
         let groups = snapshot.node.groups.iter().map(|group| &group.ordering);

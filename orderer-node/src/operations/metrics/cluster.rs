@@ -1,4 +1,4 @@
-//! The links to the other consenters of each channel, under Fabric's names.
+//! Fabric's `cluster_comm_*` metrics, for the connections to the other consenters of each channel.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +21,8 @@ pub(super) fn render(families: &mut Families, channels: &[Ordered<'_>]) {
     );
 
     let links = || channels.iter().flat_map(|it| by_host(it).into_iter().map(move |(host, peer)| (it, host, peer)));
-    // Frontends send envelopes to every node themselves, so there is no queue of type `transaction`.
+    // Fabric also has queues of type `transaction`, for forwarded envelopes. We have none, because frontends send
+    // envelopes to every node themselves.
     let queues = |value: fn(&PeerCounters) -> u64| {
         let queue = move |host, peer| Sample::new(value(peer)).label("host", host).label("msg_type", "consensus");
         links().map(move |(it, host, peer)| it.label(queue(host, peer)))
@@ -49,7 +50,8 @@ pub(super) fn render(families: &mut Families, channels: &[Ordered<'_>]) {
     );
 }
 
-/// The links by the address that the channel names. A series must not repeat, even if two consenters share an address.
+/// The counters of the connections to a channel's other consenters, by their addresses in the configuration. A map,
+/// because a series must not repeat even if two consenters share an address.
 fn by_host<'a>(channel: &Ordered<'a>) -> BTreeMap<&'a str, &'a PeerCounters> {
     let report = channel.report;
     report.mesh.iter().filter_map(|peer| Some((report.ordering.member(peer.replica)?.address.as_str(), peer))).collect()

@@ -10,7 +10,7 @@ pub(super) fn render(families: &mut Families, snapshot: &Snapshot) {
     let report = &snapshot.node.client_side;
     let found = &snapshot.node.damage;
 
-    // Each has a sample before anything happens, so that a counter's first step is an increase.
+    // Give every channel a sample before any damage occurs, so that Prometheus sees the first repair as an increase.
     let mut ledgers: BTreeMap<String, DiskDamage> =
         snapshot.channels.iter().map(|channel| (channel.id.to_string(), DiskDamage::default())).collect();
     for channel in &report.channels {

@@ -40,7 +40,8 @@ fn leadership(families: &mut Families, channels: &[Ordered<'_>]) {
     );
 }
 
-/// A leader of Raft steps down when it loses its quorum, and alerts rely on that. Ours keeps its regency.
+/// Whether Raft's metrics should show a leader. A Raft leader steps down when it loses its quorum, and alerts rely on
+/// that. Our leader stays in office, so the quorum is checked here.
 const fn has_leader(group: &OrderingReport) -> bool {
     group.is_synced && group.has_quorum
 }
@@ -66,8 +67,8 @@ fn proposals(families: &mut Families, channels: &[Ordered<'_>]) {
     );
 }
 
-/// How many of these envelopes were offered to the group, or turned away because it cannot take any. Those that are at
-/// fault themselves never reach Fabric's consensus.
+/// How many of these Broadcast envelopes count as Raft proposals: those that were offered to the group, or turned away
+/// because it cannot take any. Invalid envelopes do not count, because they never reach Fabric's consensus.
 fn proposed(answers: &BroadcastSnapshot) -> u64 {
     let is_unavailable = answers.status == Status::ServiceUnavailable.as_str_name();
     if is_unavailable { answers.processed } else { answers.enqueue_duration.count }

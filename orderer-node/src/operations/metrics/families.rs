@@ -8,11 +8,11 @@ use prometheus::TextEncoder;
 use prometheus::proto::{Bucket, Counter, Gauge, Histogram, LabelPair, Metric, MetricFamily, MetricType, Summary};
 use replica_host::histogram::Distribution;
 
-/// Families, in the order in which they were added. Each is there once, with all its samples.
+/// Metric families, in the order in which they were added. Each occurs once, with all its samples.
 #[derive(Default)]
 pub(in crate::operations) struct Families(Vec<MetricFamily>);
 
-/// Labels and a value. A histogram takes only the labels.
+/// The labels and the value of one series. For a histogram, only the labels are used.
 #[derive(Default)]
 pub(in crate::operations) struct Sample {
     labels: Vec<LabelPair>,
@@ -21,7 +21,7 @@ pub(in crate::operations) struct Sample {
 
 /// The buckets of most of Fabric's histograms, in microseconds.
 pub(super) const DEFAULT_BUCKETS: &[u64] = &BOUNDS_MICROS;
-/// Those of its block store, and of SmartBFT.
+/// The histogram buckets of Fabric's block store and of SmartBFT, in microseconds.
 pub(super) const STORE_BUCKETS: &[u64] = &[5_000, 10_000, 15_000, 50_000, 100_000, 1_000_000, 10_000_000];
 
 impl Sample {
@@ -30,7 +30,7 @@ impl Sample {
         Self { labels: Vec::new(), value: value.as_() }
     }
 
-    /// A sample that says yes or no.
+    /// A sample that is 1 for true and 0 for false.
     pub(super) fn holds(value: bool) -> Self {
         Self::new(u8::from(value))
     }
@@ -77,23 +77,23 @@ impl Sample {
 }
 
 impl Families {
-    /// A value that goes up and down.
+    /// Adds a gauge, a value that goes up and down.
     pub(in crate::operations) fn gauge(&mut self, name: &str, help: &str, samples: impl IntoIterator<Item = Sample>) {
         self.add(MetricType::GAUGE, name, help, samples.into_iter().map(Sample::into_gauge).collect());
     }
 
-    /// A value that only grows while the node runs.
+    /// Adds a counter, a value that only grows while the node runs.
     pub(super) fn counter(&mut self, name: &str, help: &str, samples: impl IntoIterator<Item = Sample>) {
         self.add(MetricType::COUNTER, name, help, samples.into_iter().map(Sample::into_counter).collect());
     }
 
-    /// How many seconds something took in all, and how often it happened; without quantiles.
+    /// Adds a summary without quantiles. Each sample has the total seconds, and is paired with the number of events.
     pub(super) fn summary(&mut self, name: &str, help: &str, samples: impl IntoIterator<Item = (Sample, u64)>) {
         let metrics = samples.into_iter().map(|(seconds, count)| seconds.into_summary(count));
         self.add(MetricType::SUMMARY, name, help, metrics.collect());
     }
 
-    /// How often something took how long, in seconds.
+    /// Adds a histogram of durations in seconds, with the default buckets.
     pub(super) fn histogram<'a>(
         &mut self,
         name: &str,
@@ -107,7 +107,7 @@ impl Families {
         self.add(MetricType::HISTOGRAM, name, help, metrics.collect());
     }
 
-    /// The same in these buckets, whose bounds are in microseconds.
+    /// Adds a histogram of durations in seconds, with buckets whose upper `bounds` are given in microseconds.
     pub(super) fn distribution(
         &mut self,
         name: &str,
@@ -126,12 +126,13 @@ impl Families {
         &self.0
     }
 
-    /// All families as Prometheus reads them.
+    /// Encodes all families in the text format of Prometheus.
     pub(super) fn into_text(self) -> String {
         let mut text = String::new();
         for family in self.0 {
             if family.get_metric().is_empty() {
-                // The encoder refuses a family without samples, but every node lists all families.
+                // Write the header of an empty family by hand. The encoder refuses it, but every node must list all
+                // families.
                 let (name, kind) = (family.name(), format!("{:?}", family.get_field_type()).to_lowercase());
                 _ = writeln!(text, "# HELP {name} {}\n# TYPE {name} {kind}", family.help());
             } else {

@@ -30,7 +30,8 @@ fn clients(families: &mut Families, report: &NodeReport) {
     );
 }
 
-/// What is answered to envelopes, under Fabric's names. What names no channel of this node counts as `unknown`.
+/// Adds Fabric's `broadcast_*` metrics. An envelope that names no channel of this node counts under the channel
+/// `unknown`.
 fn broadcast(families: &mut Families, traffic: &[TrafficSnapshot]) {
     let each = || traffic.iter().flat_map(|it| it.broadcast.iter().map(move |of_kind| (it, of_kind)));
     let labelled = |value: u64, (it, of_kind): (&TrafficSnapshot, &BroadcastSnapshot)| {
@@ -54,7 +55,7 @@ fn broadcast(families: &mut Families, traffic: &[TrafficSnapshot]) {
     );
 }
 
-/// What is delivered, under Fabric's names. An orderer filters nothing.
+/// Adds Fabric's `deliver_*` metrics. The label `filtered` is always false, because only peers deliver filtered blocks.
 fn deliver(families: &mut Families, traffic: &[TrafficSnapshot]) {
     let labelled = |value: u64, it: &TrafficSnapshot| {
         Sample::new(value).label("channel", &it.channel).label("filtered", false).label("data_type", "block")
@@ -112,7 +113,8 @@ fn envelopes(families: &mut Families, frontends: &FrontendHistory) {
     families.counter("ordering_frontend_resent", "Requests sent again to a node.", total(|it| it.requests_resent));
 }
 
-/// Node names are unique within a group, and groups have a frontend each.
+/// Adds the metrics of what this process's frontends have seen of each node. They need the label `frontend`, because
+/// each group has its own frontend and node names are unique only within a group.
 fn nodes(families: &mut Families, frontends: &FrontendHistory, groups: &[GroupReport]) {
     let numbered = || frontends.running().flat_map(|(at, it)| it.nodes.iter().map(move |node| (at, node)));
     let each = |sample: &dyn Fn(&NodeCounters) -> Sample| -> Vec<Sample> {
@@ -133,7 +135,8 @@ fn nodes(families: &mut Families, frontends: &FrontendHistory, groups: &[GroupRe
         "Blocks that the node pushed.",
         each(&|node| Sample::new(node.pushes)),
     );
-    // A catch-up reads from the other nodes as a frontend does, and finds the same faults.
+    // Also count the misbehaviour that was seen while fetching missing blocks. That reads from the other nodes as a
+    // frontend does, and finds the same kinds of fault.
     let sources = groups.iter().flat_map(|group| {
         let reader = format!("catch-up-{}", short(&group.ordering.group));
         group.catch_up.sources.iter().map(move |node| (reader.clone(), node))

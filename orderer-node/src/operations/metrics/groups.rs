@@ -1,4 +1,4 @@
-//! Each ordering group: regency, progress, what waits, what was executed, its journal.
+//! Metrics of each ordering group: its leader, progress, pending requests, executed decisions and journal.
 
 use super::families::{Families, Sample};
 use crate::status::{GroupReport, JournalReport, OrderingReport, short};
@@ -112,7 +112,8 @@ fn faults(families: &mut Families, groups: &[GroupReport]) {
     );
 }
 
-/// Only the others' votes arrive.
+/// Adds the metric of how late each member's votes arrive. This node has no series, because its own votes do not
+/// travel.
 fn votes(families: &mut Families, groups: &[GroupReport]) {
     let members = groups.iter().map(|group| &group.ordering).flat_map(|ordering| {
         let others = ordering.members.iter().filter(|member| !member.is_us);
@@ -182,12 +183,12 @@ fn by_group(groups: &[GroupReport], sample: &dyn Fn(&GroupReport) -> Option<Samp
     groups.iter().filter_map(|group| Some(of_group(sample(group)?, &group.ordering))).collect()
 }
 
-/// The group's label.
+/// Adds the label `group`, with the first digits of the group's id.
 pub(super) fn of_group(sample: Sample, ordering: &OrderingReport) -> Sample {
     sample.label("group", short(&ordering.group))
 }
 
-/// The label of a node: its consenter id, or its replica number if no configuration tells.
+/// Adds the label `node`: the replica's consenter id, or its replica number if no configuration gives an id.
 pub(super) fn node(sample: Sample, ordering: &OrderingReport, replica: u16) -> Sample {
     match ordering.member(replica) {
         Some(member) => sample.label("node", member.id),

@@ -17,11 +17,12 @@ pub(super) struct Ordered<'a> {
     pub channel: &'a ChannelMeasurements,
     pub report: &'a GroupReport,
     pub group: &'a GroupMeasurements,
-    /// The answers to its envelopes.
+    /// The counts of Broadcast answers to the channel's envelopes.
     pub broadcast: &'a [BroadcastSnapshot],
 }
 
-/// Every such channel, once. One that is moving may stand in two groups for a moment.
+/// The channels of which this node is a consenter. Each is listed once, although a channel that is moving may be in two
+/// groups for a moment.
 pub(super) fn channels(snapshot: &Snapshot) -> Vec<Ordered<'_>> {
     let (node, measured) = (&snapshot.node, &snapshot.measurements);
     let ordered = measured.channels.iter().filter_map(|channel| {

@@ -1,6 +1,6 @@
 //! The metrics of Fabric's SmartBFT, for channels of type `BFT`.
 //!
-//! Its view is our regency, its batch is a block, and its request pool holds the requests of frontends.
+//! SmartBFT's view is our regency, its batch is a block, and its request pool holds the requests of frontends.
 
 use fabric_proto::common::Status;
 
@@ -110,7 +110,8 @@ fn pool(families: &mut Families, channels: &[Ordered<'_>]) {
         STORE_BUCKETS,
         distributions(channels, |it| it.group.protocol.request_latency),
     );
-    // Fabric's other reason, MAX_BYTES, does not exist here: every envelope that passes the size filter fits.
+    // Fabric's other value of the label `reason`, MAX_BYTES, does not occur here: every envelope that passes the size
+    // filter fits into a request.
     let failed = channels.iter().map(|it| {
         let unavailable = it.broadcast.iter().filter(|it| it.status == Status::ServiceUnavailable.as_str_name());
         let offered: u64 = unavailable.map(|answers| answers.enqueue_duration.count).sum();

@@ -1,10 +1,12 @@
-//! Metrics of processor time by stage.
+//! Metrics of the processor time in each stage of the node's pipeline, such as verifying or signing.
 
 use replica_host::stages::StageReport;
 
 use super::families::{Families, Sample};
 
-/// Time outside all stages has no series: it is the difference, and a visit in progress would make it fall.
+/// Adds the processor time of the process and of each pipeline stage. The time outside all stages has no series. It
+/// could only be computed as a difference, which would fall when a stage that is in progress ends, and a counter must
+/// not fall.
 pub(super) fn render(families: &mut Families, report: &StageReport) {
     let seconds = |nanoseconds: u64| nanoseconds as f64 / 1e9;
     families.counter(

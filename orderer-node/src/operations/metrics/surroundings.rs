@@ -1,4 +1,4 @@
-//! The process, its certificates, its disk.
+//! Metrics of the process, its certificates, its logs and its disks.
 
 use std::time::UNIX_EPOCH;
 
@@ -42,13 +42,14 @@ pub(super) fn render(families: &mut Families, snapshot: &Snapshot) {
         "Address space in use.",
         snapshot.process.map(|process| Sample::new(process.virtual_bytes)),
     );
-    // Fabric's own checks of an endpoint look for these two.
+    // Fabric's own checks of a metrics endpoint look for these two metrics of Go's garbage collector.
     let never = "Always 0, for scripts that look for it: this program has no garbage collector.";
     families.summary("go_gc_duration_seconds", never, [(Sample::new(0), 0)]);
     families.gauge("go_mem_gc_completed_count", never, [Sample::new(0)]);
     families.gauge("ordering_healthy", "1 if /healthz answers 200.", [Sample::holds(health(snapshot).is_empty())]);
-    // Fabric's usual policy on etcdraft is weak, and an alert that never ends would hide all others. The
-    // warning of a bug does not end either, and has an alert of its own.
+    // `ordering_warnings` leaves out the warnings that may never end, because a permanent alert would hide all others.
+    // Fabric's usual BlockValidation policy on etcdraft counts as weak. The warning of a panic lasts until a restart,
+    // and has an alert of its own.
     let warnings = snapshot
         .node
         .warnings

@@ -1,4 +1,4 @@
-//! Reads a matrix from the text of a table.
+//! Parses a matrix of round-trip times from CSV, or from a similar text table.
 
 use std::str::FromStr;
 
@@ -54,7 +54,8 @@ fn read(text: &str) -> Result<Matrix, MatrixError> {
 /// A line's number, and its cells, of which there is at least one.
 type Row = (usize, Vec<String>);
 
-/// The separator, and the rows from the header on, without the empty columns to their left.
+/// Finds the table in `text`. Returns its cell separator and its rows from the header on, without empty columns at the
+/// left.
 fn table_in(text: &str) -> Result<(char, Vec<Row>), MatrixError> {
     let content = text.lines().filter(|line| !is_comment(line));
     let separator =
@@ -73,11 +74,12 @@ fn is_comment(line: &str) -> bool {
 }
 
 fn rows(text: &str, separator: char) -> Vec<Row> {
-    // A blank in each empty line keeps the reader from skipping it, so that rows have the numbers of their lines.
+    // Append a blank to every line, because the CSV reader skips empty lines, and errors would then give wrong line
+    // numbers.
     let text: String = text.lines().flat_map(|line| [if is_comment(line) { "" } else { line }, " \n"]).collect();
     let mut reader = csv::ReaderBuilder::new();
     reader.delimiter(separator as u8).has_headers(false).flexible(true).trim(csv::Trim::All);
-    // With rows of any length, reading a string cannot fail.
+    // Dropping errors loses nothing: the reader accepts rows of any length, and reading from a string cannot fail.
     let records = reader.from_reader(text.as_bytes()).into_records().flatten();
     let rows =
         records.map(|it| (it.position().map_or(0, |at| at.line() as usize), it.iter().map(str::to_owned).collect()));
@@ -92,7 +94,7 @@ fn rows(text: &str, separator: char) -> Vec<Row> {
     rows
 }
 
-/// A header begins with `site`, or has the name that the next row begins with.
+/// Whether a row is the table's header: it begins with `site`, or it lists the name that begins the next row.
 fn is_header(cells: &[String], next: Option<&Row>) -> bool {
     let names = without_padding(&cells[1..], 0);
     let heads_next = next.is_some_and(|(_, row)| place(names, &row[0]).is_some() && !row[0].is_empty());
@@ -153,7 +155,7 @@ fn is_ambiguous(number: &str, has_decimal_commas: bool) -> bool {
 
 const NO_HEADER: &str = "the first line names the sites, as site,Oregon,Ireland";
 const NO_VALUE: [&str; 7] = ["", "-", "–", "—", "n/a", "na", "#n/a"];
-/// The most sites in a matrix. More would need more links than one process can hold.
+/// The most sites in a matrix. More would need more emulated links than one process can hold.
 const SITES_MAX: usize = 128;
 /// The longest round trip that a matrix may hold. Longer than any on Earth.
 const ROUND_TRIP_MS_MAX: f64 = 10_000.0;

@@ -1,4 +1,4 @@
-//! The pipeline that takes the blocks of one section from a source into the ledger.
+//! Requests, verifies and stores a range of blocks whose header hashes are already known, in a pipeline.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -20,14 +20,15 @@ use crate::fault::Fault;
 use crate::tasks::{spawn, spawn_blocking};
 
 impl ChannelCatchUp {
-    /// Fetches the blocks of a section that the ledger does not have.
+    /// Fetches the blocks of `section` that the ledger does not have yet.
     pub(super) async fn fetch(&mut self, section: &Section) -> Result<(), Fault> {
         self.choice.turn_to(Wanted::Blocks);
         while self.ledger.height() <= section.top() {
             match self.fetch_from_best(section).await {
                 Ok(()) => {}
                 Err(Failure::Unclear) => {
-                    // Close the connection, to drop the answers to pipelined requests.
+                    // The next block has no certificate, so several nodes must be asked which metadata value to sign.
+                    // First close the connection, to drop the answers to pipelined requests.
                     self.close_connection();
                     let blocks = self.ledger.height()..section.top() + 1;
                     votes::collect(&self.shared, &self.store, blocks, self.answer_timeout).await;
@@ -38,20 +39,20 @@ impl ChannelCatchUp {
         Ok(())
     }
 
-    /// Fetches from the best source, until the section is stored or another source becomes better.
+    /// Fetches from the best node, until all blocks of `section` are stored or another node becomes the better choice.
     async fn fetch_from_best(&mut self, section: &Section) -> Result<(), Failure> {
         let from = self.ledger.height();
         let rules = off_task(&self.store, move |store| store.rules_after(from - 1)).await??;
         let mut flow = Flow::new(from, rules);
         let taken = self.take(section, &mut flow).await;
-        // Blocks that arrived before a failure are still valid.
+        // Store the blocks that are still being verified, even after a failure: those that arrived before it are valid.
         while let Some(verified) = flow.verified().await {
             self.put(&mut flow, verified).await?;
         }
         taken
     }
 
-    /// Requests, receives and stores until no request to this source is outstanding.
+    /// Requests, receives and stores blocks until no request to the current node is outstanding.
     async fn take(&mut self, section: &Section, flow: &mut Flow) -> Result<(), Failure> {
         loop {
             self.ask_ahead(section, flow).await?;
@@ -70,7 +71,8 @@ impl ChannelCatchUp {
         }
     }
 
-    /// Fills the pipeline. The source changes only when nothing more is expected from the current one.
+    /// Sends as many requests for blocks as flow control allows. Switches to a better node only when nothing more is
+    /// expected from the current one.
     async fn ask_ahead(&mut self, section: &Section, flow: &mut Flow) -> Result<(), Failure> {
         while let Some(blocks) = flow.next_ask(section.top(), self.usual_block_bytes) {
             if !flow.is_in_flight() {
@@ -80,7 +82,8 @@ impl ChannelCatchUp {
             }
             let (count, since) = ((blocks.end - blocks.start) as u16, Instant::now());
             self.ask(&Ask::Blocks { channel: self.channel.clone(), from: blocks.start, count }).await?;
-            // The time to connect counts towards the source's pace. Otherwise a source could stall there unnoticed.
+            // The time to connect counts towards the node's measured speed. Otherwise a faulty node could stall the
+            // connection unnoticed.
             flow.on_asked(blocks, since, since.elapsed() + self.answer_timeout);
         }
         Ok(())
@@ -100,7 +103,8 @@ impl ChannelCatchUp {
         let expected = section.expected(given.number).filter(|expected| flow.awaits(expected.number));
         let expected = expected.ok_or_else(out_of_place)?;
         let bytes = given.body.len();
-        // The estimate is biased towards large blocks.
+        // The estimate of the block size rises at once and falls slowly, so that requests rather ask for too few
+        // blocks.
         self.usual_block_bytes = (self.usual_block_bytes * 7 / 8).max(bytes);
         let (verify, store, rules) = (self.shared.verify.clone(), Arc::clone(&self.store), Arc::clone(&flow.rules));
         let source = self.shared.sources[self.source].record().replica();
@@ -117,13 +121,14 @@ impl ChannelCatchUp {
         self.choice.on_answered(self.source, answered.time / answered.blocks as u32);
         self.answer_timeout = (self.answer_timeout / 2).max(self.shared.limits.answer_timeout_min);
         if answered.is_cut_short {
-            // Close the connection, to drop the answers to the requests after the truncated one.
+            // The answer was truncated, so the answers to later requests would leave a gap. Close the connection to
+            // drop them.
             self.close_connection();
         }
         Ok(())
     }
 
-    /// Stores a block, and those after it that are ready as well.
+    /// Stores the verified block `first`, and the following blocks whose verification has finished too.
     async fn put(&mut self, flow: &mut Flow, first: VerifyResult) -> Result<(), Failure> {
         let outcome = self.try_put(flow, first).await;
         if outcome.is_err() {
@@ -155,8 +160,8 @@ impl ChannelCatchUp {
     }
 }
 
-/// Verifies a block in the pool. Hashing and verifying take most of a catch-up's processor time, and blocks are
-/// independent of each other.
+/// Verifies a fetched block in the thread pool `verify`. Hashing and verifying take most of a catch-up's processor
+/// time, and blocks are independent of each other.
 async fn verify_block(
     verify: WorkPool,
     store: Arc<BlockStore>,
