@@ -103,9 +103,9 @@ impl Signer for ToyKey {
 }
 
 /// Takes every signature for genuine, so that mutations reach what is behind the check.
-pub struct Credulous;
+pub struct AcceptAnySignature;
 
-impl Keyring for Credulous {
+impl Keyring for AcceptAnySignature {
     fn verify_replica(&self, _: ReplicaId, _: &[u8], _: &Signature) -> bool {
         true
     }
@@ -116,9 +116,9 @@ impl Keyring for Credulous {
 }
 
 /// Takes the signatures of [`ToyKey`] only.
-pub struct Picky;
+pub struct AcceptToySignatures;
 
-impl Keyring for Picky {
+impl Keyring for AcceptToySignatures {
     fn verify_replica(&self, _: ReplicaId, _: &[u8], signature: &Signature) -> bool {
         *signature == Signature([2; 64])
     }

@@ -40,7 +40,3 @@ pub use targets::TARGETS;
 pub fn target(name: &str) -> Option<&'static Target> {
     TARGETS.iter().chain(products::DOORS).find(|target| target.name == name)
 }
-
-/// Counts what is allocated, so that a bound on it can be checked.
-#[global_allocator]
-static HEAP: peak_alloc::PeakAlloc = peak_alloc::PeakAlloc;

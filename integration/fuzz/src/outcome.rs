@@ -72,6 +72,17 @@ const WORDS_MAX: usize = 24;
 const HEX_DIGITS_MIN: usize = 8;
 const WORD_BYTES_MAX: usize = 40;
 
+/// How many, in words, so that it tells classes apart but not every number.
+pub fn size(count: usize) -> &'static str {
+    match count {
+        0 => "none",
+        1 => "one",
+        2..=5 => "a few",
+        6..=20 => "some",
+        _ => "many",
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -26,6 +26,7 @@
 //! | an authorised update | whoever may change a part of the channel | It counts with the configuration that it leads to, which its block holds. With 4 MiB of organisations, that is 5 MiB if the result is invalid and 15 MiB if it is valid. One that lacks signatures takes 1.4 MiB there, and one without effect 6 KiB. |
 //! | past the limits, in `channel inspect` | the file that it is given, also a block that holds such an update | The tool decodes each list of a configuration or an update whole, which by calculation takes up to 230 times the size of that list. |
 
+mod admission;
 mod certificates;
 mod codecs;
 mod configurations;
@@ -34,31 +35,26 @@ mod ordered;
 mod texts;
 mod tool;
 
-use std::time::{Duration, UNIX_EPOCH};
-
 use block_store::body::read_body;
 use block_store::fetch::{FetchedBlock, Told};
 use blockcutter::config_block::ConfigBlock;
 use bytes::Bytes;
-use fabric_channel::{BlockVerifier, ChannelConfig, bounds, policy_fit};
+use fabric_channel::{BlockVerifier, bounds, policy_fit};
 use fabric_proto::Envelope;
 use fabric_proto::common::{BlockMetadata, HeaderType, Metadata};
 use fabric_proto::metadata::{last_config_index, parse_signatures_slot};
 use fabric_proto::orderer::deliver_response::Type as Response;
 use fastrand::Rng;
-use frontend_shim::admission::authentication::Moment;
-use frontend_shim::admission::config_update::wrap_update;
 use frontend_shim::api::client::deliver_response;
-use frontend_shim::audit::{SignatureScope, Update};
 use prost::Message as _;
 use replica_host::net::framing::Frame;
 
+use self::admission::admit;
 use crate::fixtures::{CHAIN, CONFIG, block};
 use crate::outcome::Outcome;
 use crate::target::{Heap, Seed, Target};
 use crate::targets::TARGETS;
-use crate::targets::update::{ADMINISTRATORS, NOW_UNIX_S};
-use crate::wire::{self, field};
+use crate::wire::{self, INFLATED_BYTES, field};
 
 /// A target of the corpus as a door, with long lists and lying counts in its seeds.
 macro_rules! codec {
@@ -222,13 +218,6 @@ fn update(input: &[u8]) -> Outcome {
     admit(configurations::present(), &envelope).into()
 }
 
-fn admit(config: &ChannelConfig, envelope: &Envelope) -> Result<&'static str, String> {
-    let moment = Moment::at(UNIX_EPOCH + Duration::from_secs(NOW_UNIX_S.unsigned_abs()));
-    let wrapped = wrap_update(config, envelope, &ADMINISTRATORS[2], moment);
-    drop(Update::examine(Some(config), envelope, SignatureScope::Full));
-    wrapped.map(|_| "an update").map_err(|refusal| refusal.info)
-}
-
 fn config_block(input: &[u8]) -> Outcome {
     let input = Bytes::copy_from_slice(input);
     if let Err(excess) = bounds::check_block(&input) {
@@ -297,6 +286,3 @@ fn signature_slots() -> Vec<Seed> {
         Seed::case("long-value-many-signatures", long.encode_to_vec()),
     ]
 }
-
-/// Enough for a factor of 50 to exceed the fixed part of the bound.
-const INFLATED_BYTES: usize = 600 << 10;

@@ -68,14 +68,14 @@ struct Run {
 
 fn once(target: &Target, input: &[u8]) -> Result<Run, Failure> {
     let panics_before = panics();
-    crate::HEAP.reset_peak_usage();
-    let (before, hashed_before) = (crate::HEAP.current_usage(), fabric_channel::hashed_bytes());
+    HEAP.reset_peak_usage();
+    let (before, hashed_before) = (HEAP.current_usage(), fabric_channel::hashed_bytes());
     let start = Instant::now();
     let outcome = catch_unwind(AssertUnwindSafe(|| (target.run)(input))).map_err(|_| Failure::Panic)?;
     if panics() != panics_before {
         return Err(Failure::Panic);
     }
-    let peak = crate::HEAP.peak_usage().saturating_sub(before);
+    let peak = HEAP.peak_usage().saturating_sub(before);
     Ok(Run { outcome, peak, hashed: fabric_channel::hashed_bytes() - hashed_before, time: start.elapsed() })
 }
 
@@ -128,3 +128,7 @@ impl fmt::Display for Failure {
 
 /// Longest run of one input, with a margin for a busy machine.
 pub const RUN_TIME_MAX: Duration = Duration::from_secs(60);
+
+/// Counts what is allocated, so that a bound on it can be checked.
+#[global_allocator]
+static HEAP: peak_alloc::PeakAlloc = peak_alloc::PeakAlloc;

@@ -199,6 +199,9 @@ fn take<'a>(input: &mut &'a [u8], length: usize) -> Option<&'a [u8]> {
 
 const DEPTH_MAX: usize = 14;
 
+/// The size of an inflated input: enough for a factor of 50 to exceed the fixed part of the memory bound.
+pub const INFLATED_BYTES: usize = 600 << 10;
+
 #[cfg(test)]
 mod tests {
     use super::*;

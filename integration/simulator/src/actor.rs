@@ -23,20 +23,20 @@ pub trait Actor {
     /// A short, unique name, which selects the actor on the command line and appears in traces.
     fn name(&self) -> &'static str;
 
-    /// The honest replica sends the signed `message` to `to`. Only what is put into `hand` is really sent.
-    fn on_send(&mut self, to: ReplicaId, message: Message, hand: &mut Hand<'_>);
+    /// The honest replica sends the signed `message` to `to`. Only what is put into `context` is really sent.
+    fn on_send(&mut self, to: ReplicaId, message: Message, context: &mut ActorContext<'_>);
 
     /// Intercepts a message from another replica. Returns whether the honest replica gets it.
-    fn on_receive(&mut self, _from: ReplicaId, _message: &Message, _hand: &mut Hand<'_>) -> bool {
+    fn on_receive(&mut self, _from: ReplicaId, _message: &Message, _hand: &mut ActorContext<'_>) -> bool {
         true
     }
 
     /// Called about every 10 ms of virtual time.
-    fn on_tick(&mut self, _hand: &mut Hand<'_>) {}
+    fn on_tick(&mut self, _hand: &mut ActorContext<'_>) {}
 
-    /// The honest replica pushes a block signature. Only what is put into `hand` is really sent.
-    fn on_push(&mut self, push: BlockPush, hand: &mut Hand<'_>) {
-        hand.push(push);
+    /// The honest replica pushes a block signature. Only what is put into `context` is really sent.
+    fn on_push(&mut self, push: BlockPush, context: &mut ActorContext<'_>) {
+        context.push(push);
     }
 }
 
@@ -76,7 +76,7 @@ impl BlockPush {
 
 /// An actor's access to the world: what it knows, and its outbox.
 #[derive(Debug)]
-pub struct Hand<'a> {
+pub struct ActorContext<'a> {
     /// The current virtual time.
     pub now: Time,
     /// The replica that this actor controls.
@@ -110,7 +110,7 @@ pub(crate) enum Outgoing {
     Push { delay: Duration, push: BlockPush },
 }
 
-impl Hand<'_> {
+impl ActorContext<'_> {
     /// The vote key of this adversary.
     #[must_use]
     pub fn key(&self) -> Key {
@@ -160,3 +160,6 @@ impl Hand<'_> {
         self.sent.push(Outgoing::Push { delay, push });
     }
 }
+
+/// Makes an actor from a seed.
+pub type Make = fn(u64) -> Box<dyn Actor>;

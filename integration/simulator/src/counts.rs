@@ -206,7 +206,7 @@ pub(crate) const WIDE: &str = "window above 1";
 
 /// Deliveries and requests for another leader over time.
 #[derive(Clone, Debug)]
-pub struct Course {
+pub struct Timeline {
     interval: Duration,
     /// For each interval, the clients' requests that a correct replica first delivered in it.
     delivered: Vec<u64>,
@@ -219,7 +219,7 @@ pub struct Course {
     entered: BTreeMap<Regency, Time>,
 }
 
-impl Course {
+impl Timeline {
     pub(crate) const fn new(interval: Duration) -> Self {
         Self {
             interval,

@@ -34,40 +34,24 @@ pub mod command;
 pub mod counts;
 pub mod endurance;
 pub mod faults;
+mod frontend_access;
 pub mod keys;
 pub mod lives;
 pub mod mutants;
 pub mod network;
 mod node;
+mod outcome;
 pub mod plan;
 mod queue;
 pub mod scenarios;
 pub mod series;
 pub mod service;
-mod settling;
 mod store;
 pub mod trace;
-mod traffic;
 mod world;
 
-use checkers::Violation;
-use counts::{Counts, Course};
+pub use outcome::Outcome;
 pub use plan::Options;
-
-/// The result of a run.
-#[derive(Debug)]
-pub struct Outcome {
-    /// Statistics of the run.
-    pub counts: Counts,
-    /// The first property that was violated, if any.
-    pub violation: Option<Violation>,
-    /// Equal for equal runs.
-    pub hash: u64,
-    /// The last [`Options::lines`] lines of the trace.
-    pub story: Vec<String>,
-    /// Deliveries and regency changes over time, if the plan asked for them.
-    pub course: Option<Course>,
-}
 
 /// Runs one world to its end.
 ///

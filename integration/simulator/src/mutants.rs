@@ -33,6 +33,7 @@ use anyhow::{Context as _, bail};
 pub use mutant::{Mutant, Replacement};
 use replica_host::files::console::progress;
 pub use tree::Tree;
+use tree::workspace;
 
 /// How hard the simulator tries.
 #[derive(Clone, Copy, Debug)]
@@ -172,11 +173,6 @@ fn cargo<'a>(tree: &Tree, arguments: impl IntoIterator<Item = &'a str>) -> anyho
         .current_dir(tree.root())
         .output()
         .context("cannot run cargo")
-}
-
-/// The root of the source tree.
-fn workspace() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).unwrap_or(Path::new("/"))
 }
 
 fn target(tree: &Tree) -> std::path::PathBuf {

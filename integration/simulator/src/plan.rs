@@ -7,12 +7,12 @@ use mod_smart::limits::CLIENTS_MAX;
 use mod_smart::{FaultModel, GroupId, Limits, ReplicaId, View, Voters};
 use replica_host::journal::{Format, JournalOptions};
 
-use super::actors::{self, Make};
-use super::channel::genesis::Writers;
-use super::clients::access::FrontendAccess;
-use super::clocks::Clocks;
-use super::faults::FaultKind;
-use super::network::Delays;
+use crate::actors::{self, Make};
+use crate::channel::genesis::Writers;
+use crate::clocks::Clocks;
+use crate::faults::FaultKind;
+use crate::frontend_access::FrontendAccess;
+use crate::network::Delays;
 
 /// The group identifier of every world.
 pub const GROUP: GroupId = GroupId([0x5e; 32]);

@@ -36,7 +36,9 @@ impl Store {
     /// Starts a replica from what is here, and gives its first actions.
     pub fn start(
         &self,
-        (me, view, limits): (ReplicaId, View, Limits),
+        me: ReplicaId,
+        view: View,
+        limits: Limits,
         founding: Founding,
         nonce: impl FnOnce() -> u64,
     ) -> anyhow::Result<(Replica, Vec<Action>)> {

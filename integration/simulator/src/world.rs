@@ -1,5 +1,11 @@
 //! The simulated world, which advances one event at a time.
 
+mod clients;
+pub(crate) mod faults;
+pub(crate) mod node;
+mod settling;
+mod traffic;
+
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -11,18 +17,18 @@ use fabric_channel::ChannelConfig;
 use fastrand::Rng;
 use mod_smart::{Digest, Event, InstanceId, Regency, ReplicaId, RequestId, Time, Voters};
 
-use super::Outcome;
-use super::channel::genesis;
-use super::checkers::{self, Checker, Health, Observation, Scene, Violation};
-use super::clients::adversary::AdversaryClient;
-use super::clients::frontend::Frontend;
-use super::counts::{Counts, Course};
-use super::faults::{Nemesis, Upgrade};
-use super::network::Network;
-use super::node::Node;
-use super::plan::{Options, Plan};
-use super::queue::{Happening, Life, Place, Queue, SharedBlock};
-use super::trace::Trace;
+use crate::channel::genesis;
+use crate::checkers::{self, Checker, Health, Observation, Scene, Violation};
+use crate::clients::adversary::AdversaryClient;
+use crate::clients::frontend::Frontend;
+use crate::counts::{Counts, Timeline};
+use crate::faults::{Nemesis, Upgrade};
+use crate::network::Network;
+use crate::node::Node;
+use crate::outcome::Outcome;
+use crate::plan::{Options, Plan};
+use crate::queue::{Happening, Life, Place, Queue, SharedBlock};
+use crate::trace::Trace;
 
 pub(crate) struct World {
     pub plan: Plan,
@@ -51,7 +57,7 @@ pub(crate) struct World {
     pub counts: Counts,
     pub trace: Trace,
     checkers: Vec<Box<dyn Checker>>,
-    course: Option<Course>,
+    timeline: Option<Timeline>,
     /// Requests of correct clients that no correct replica has executed, with the checksums of their bodies.
     pub outstanding: BTreeMap<RequestId, u64>,
     /// The decision and the height that all must reach.
@@ -104,7 +110,7 @@ impl World {
         let beginning_at = Time(1_000_000);
         let frontend = |at| {
             let session = plan.clocks.session(n + at, beginning_at);
-            Frontend::new(at, plan.view.clone(), genesis, (session, plan.frontend_window))
+            Frontend::new(at, plan.view.clone(), genesis, session, plan.frontend_window)
         };
         let health = |me| if coalition.contains(me) { Health::Liar } else { Health::Correct };
         let mut world = Self {
@@ -113,7 +119,7 @@ impl World {
             adversary_client: (random.u8(..4) == 0 && plan.may_client_lie || plan.liar_names > 1)
                 .then(|| AdversaryClient::new(plan.liar_names, fork(&mut random))),
             nemesis: Nemesis::new(fork(&mut random)),
-            course: plan.interval.map(Course::new),
+            timeline: plan.interval.map(Timeline::new),
             plan,
             now: beginning_at,
             queue: Queue::default(),
@@ -266,8 +272,8 @@ impl World {
         if self.violation.is_some() {
             return;
         }
-        if let Some(course) = &mut self.course {
-            course.observe(self.now, seen);
+        if let Some(timeline) = &mut self.timeline {
+            timeline.observe(self.now, seen);
         }
         let (view, window) = (&self.plan.view, self.plan.limits.instances_open_max);
         let scene = Scene { view, window, now: self.now, health: &self.health };
@@ -295,7 +301,7 @@ impl World {
         (self.counts.messages_lost, self.counts.messages_repeated) = (self.network.lost, self.network.repeated);
         let (violation, hash) = (self.violation, self.trace.hash());
         let story = self.trace.into_lines().collect();
-        Outcome { counts: self.counts, violation, hash, story, course: self.course }
+        Outcome { counts: self.counts, violation, hash, story, timeline: self.timeline }
     }
 
     /// Whether the node is no adversary. It may have lost its disk.

@@ -14,10 +14,10 @@ use service_protocol::message::{Status, ToClient, ToMember};
 use service_protocol::outcome::Outcome as Results;
 use service_protocol::succession::Lineage;
 
-use super::INFLATED_BYTES;
 use crate::fixtures::ToyKey;
 use crate::outcome::Outcome;
 use crate::target::Seed;
+use crate::wire::INFLATED_BYTES;
 
 /// These inputs, and for each count in them forms in which it lies and in which its list is long.
 pub fn stuffed(run: fn(&[u8]) -> Outcome, seeds: Vec<Seed>) -> Vec<Seed> {

@@ -9,6 +9,7 @@ use fabric_channel::{Bundle, ChannelConfig, bounds, filters};
 use fabric_proto::common::HeaderType;
 use fabric_proto::{Envelope, wire};
 
+use super::admission::admit;
 use super::configurations::{add_organizations, anybody, block, child, envelope, set, set_policy, signed_envelope};
 use crate::configs::BASES;
 use crate::outcome::Outcome;
@@ -18,7 +19,7 @@ use crate::wire::field;
 /// An update at admission. It counts as accepted if it gets as far as one of the intended refusals.
 pub fn update(input: &[u8]) -> Outcome {
     let envelope = Envelope::decode(signed_envelope(HeaderType::ConfigUpdate, input)).expect("our own envelope");
-    match super::admit(&LARGE, &envelope) {
+    match admit(&LARGE, &envelope) {
         Err(why) if REASONS.iter().any(|reason| why.contains(reason)) => Outcome::accepted(why),
         other => Outcome::refused(format_args!("{other:?}")),
     }

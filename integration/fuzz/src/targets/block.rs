@@ -9,9 +9,8 @@ use fabric_proto::common::Block;
 use fabric_proto::metadata::{last_config_index, parse_signatures_slot};
 use prost::Message as _;
 
-use super::journal::size;
 use crate::fixtures::{CHAIN, CONFIG};
-use crate::outcome::Outcome;
+use crate::outcome::{Outcome, size};
 use crate::target::{Heap, Seed, Target};
 
 pub const BLOCK: Target = Target {

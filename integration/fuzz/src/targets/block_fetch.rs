@@ -7,9 +7,8 @@ use fabric_proto::ChannelId;
 use frontend_shim::links::frame::{ToFrontend, ToNode};
 use replica_host::net::framing::{Frame, encode_frame};
 
-use super::journal::size;
 use crate::fixtures::CHAIN;
-use crate::outcome::Outcome;
+use crate::outcome::{Outcome, size};
 use crate::target::{Heap, Seed, Target};
 
 pub const READING: Target = Target {

@@ -9,11 +9,10 @@ use mod_smart::{InstanceId, Manifest, StableCheckpoint};
 use replica_host::checkpoint::{Checkpoint, CheckpointStore, Found, Opened, StateSource};
 use replica_host::disk::{Disk as _, MemDisk};
 
-use super::journal::size;
 use super::protocol::certificate_of_checkpoint;
 use crate::damage::{Damage, Files, scripts};
 use crate::fixtures::GROUP;
-use crate::outcome::Outcome;
+use crate::outcome::{Outcome, size};
 use crate::sealed;
 use crate::target::{Heap, Seed, Target};
 

@@ -13,11 +13,10 @@ use mod_smart::{Client, InstanceId, Regency, ReplicaId};
 use orderer_node::keys::SigningIdentity;
 use prost::Message as _;
 
-use super::journal::size;
 use super::mesh::pinned;
 use super::update::NOW_UNIX_S;
 use crate::fixtures::{CHAIN, CONFIG, ENVELOPE, ORDERING, VIEW, channel, frontend, ordering_at};
-use crate::outcome::Outcome;
+use crate::outcome::{Outcome, size};
 use crate::target::{Heap, Seed, Target};
 
 pub const BODY: Target = Target {

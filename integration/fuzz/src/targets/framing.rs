@@ -11,8 +11,7 @@ use futures::FutureExt as _;
 use replica_host::net::framing::{Frame, FrameError, FrameReader, encode_frame};
 use tokio::io::{AsyncRead, ReadBuf};
 
-use super::journal::size;
-use crate::outcome::Outcome;
+use crate::outcome::{Outcome, size};
 use crate::target::{Heap, Seed, Target};
 
 pub const FRAMING: Target = Target {

@@ -33,7 +33,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::ledger::scratch;
 use crate::fixtures::{CHAIN, CONFIG, ENVELOPE, ORDERING, block, channel, frontend};
-use crate::outcome::Outcome;
+use crate::outcome::{Outcome, size};
 use crate::runner::RUN_TIME_MAX;
 use crate::target::{Heap, Seed, Target};
 
@@ -112,7 +112,7 @@ fn broadcast(input: &[u8]) -> Outcome {
         answer.status == SUCCESS
     });
     assert_eq!(taken.count(), submitted.len(), "an answer for each envelope that was taken");
-    let outcome = format!("{status}, {} answers", super::journal::size(answers.len()));
+    let outcome = format!("{status}, {} answers", size(answers.len()));
     if submitted.is_empty() { Outcome::refused(outcome) } else { Outcome::accepted(outcome) }
 }
 
@@ -135,7 +135,7 @@ fn deliver(input: &[u8]) -> Outcome {
             None => panic!("an answer that says nothing"),
         }
     }
-    let outcome = format!("{status}, {} blocks, {said}", super::journal::size(blocks));
+    let outcome = format!("{status}, {} blocks, {said}", size(blocks));
     if blocks == 0 { Outcome::refused(outcome) } else { Outcome::accepted(outcome) }
 }
 

@@ -13,10 +13,9 @@ use fabric_proto::metadata;
 use prost::Message as _;
 use tempfile::TempDir;
 
-use super::journal::size;
 use crate::damage::{Damage, Files, scripts};
 use crate::fixtures::{CHAIN, block};
-use crate::outcome::Outcome;
+use crate::outcome::{Outcome, size};
 use crate::sealed;
 use crate::target::{Heap, Seed, Target};
 

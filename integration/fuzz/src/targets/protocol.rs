@@ -10,7 +10,7 @@ use mod_smart::sessions::Sessions;
 use mod_smart::{InstanceId, Message, Record, ReplicaId, Request, Sealed};
 pub use seeds::{certificate_of_checkpoint, records};
 
-use crate::fixtures::{Credulous, GROUP, Picky, VIEW, request};
+use crate::fixtures::{AcceptAnySignature, AcceptToySignatures, GROUP, VIEW, request};
 use crate::outcome::Outcome;
 use crate::target::{Heap, Seed, Target};
 
@@ -54,8 +54,8 @@ pub const SESSIONS: Target = Target {
 fn message(input: &[u8]) -> Outcome {
     let bytes = Bytes::copy_from_slice(input);
     let sender = ReplicaId(1);
-    let picky = Sealed::<Message>::open(bytes.clone(), sender, &VIEW, &Picky);
-    let opened = match Sealed::<Message>::open(bytes.clone(), sender, &VIEW, &Credulous) {
+    let picky = Sealed::<Message>::open(bytes.clone(), sender, &VIEW, &AcceptToySignatures);
+    let opened = match Sealed::<Message>::open(bytes.clone(), sender, &VIEW, &AcceptAnySignature) {
         Ok(opened) => opened,
         Err(reject) => {
             assert!(picky.is_err(), "opened by a keyring that believes less");
@@ -79,7 +79,7 @@ fn kind(value: &impl std::fmt::Debug) -> String {
 
 fn open_request(input: &[u8]) -> Outcome {
     let bytes = Bytes::copy_from_slice(input);
-    let opened = Sealed::<Request>::open(bytes.clone(), GROUP, &Picky);
+    let opened = Sealed::<Request>::open(bytes.clone(), GROUP, &AcceptToySignatures);
     let trusted = Sealed::<Request>::trusted(bytes.clone());
     let Ok(trusted) = trusted else {
         assert!(opened.is_err(), "opened although it does not parse");

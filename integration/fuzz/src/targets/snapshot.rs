@@ -5,9 +5,8 @@ use bytes::Bytes;
 use mod_smart::{Client, InstanceId, ReplicaId};
 
 use super::command::{closing_vote, take_up};
-use super::journal::size;
 use crate::fixtures::{ENVELOPE, VIEW, channel, ordering_at};
-use crate::outcome::Outcome;
+use crate::outcome::{Outcome, size};
 use crate::target::{Heap, Seed, Target};
 
 pub const SNAPSHOT: Target = Target {

@@ -4,8 +4,8 @@
 
 use mod_smart::{Message, ReplicaId, Time};
 
-use super::Make;
-use crate::actor::{Actor, BlockPush, Hand};
+use super::single::SINGLE;
+use crate::actor::{Actor, ActorContext, BlockPush};
 
 struct Any {
     adversaries: Vec<Box<dyn Actor>>,
@@ -13,12 +13,9 @@ struct Any {
     until: Time,
 }
 
-/// The kinds it is made of.
-const KINDS: &[Make] = super::SINGLE;
-
 pub(crate) fn make(seed: u64) -> Box<dyn Actor> {
-    let adversaries = (0..).zip(KINDS).map(|(at, make)| make(seed.wrapping_add(at))).collect();
-    Box::new(Any { adversaries, at: (seed % KINDS.len() as u64) as usize, until: Time(0) })
+    let adversaries = (0..).zip(SINGLE).map(|(at, make)| make(seed.wrapping_add(at))).collect();
+    Box::new(Any { adversaries, at: (seed % SINGLE.len() as u64) as usize, until: Time(0) })
 }
 
 impl Actor for Any {
@@ -26,24 +23,24 @@ impl Actor for Any {
         "any"
     }
 
-    fn on_send(&mut self, to: ReplicaId, message: Message, hand: &mut Hand<'_>) {
-        self.adversaries[self.at].on_send(to, message, hand);
+    fn on_send(&mut self, to: ReplicaId, message: Message, context: &mut ActorContext<'_>) {
+        self.adversaries[self.at].on_send(to, message, context);
     }
 
-    fn on_receive(&mut self, from: ReplicaId, message: &Message, hand: &mut Hand<'_>) -> bool {
-        self.adversaries[self.at].on_receive(from, message, hand)
+    fn on_receive(&mut self, from: ReplicaId, message: &Message, context: &mut ActorContext<'_>) -> bool {
+        self.adversaries[self.at].on_receive(from, message, context)
     }
 
-    fn on_tick(&mut self, hand: &mut Hand<'_>) {
-        if hand.now >= self.until {
-            self.at = hand.random.usize(..self.adversaries.len());
-            let span = std::time::Duration::from_millis(hand.random.u64(50..1_500));
-            self.until = hand.now.after(span);
+    fn on_tick(&mut self, context: &mut ActorContext<'_>) {
+        if context.now >= self.until {
+            self.at = context.random.usize(..self.adversaries.len());
+            let span = std::time::Duration::from_millis(context.random.u64(50..1_500));
+            self.until = context.now.after(span);
         }
-        self.adversaries[self.at].on_tick(hand);
+        self.adversaries[self.at].on_tick(context);
     }
 
-    fn on_push(&mut self, push: BlockPush, hand: &mut Hand<'_>) {
-        self.adversaries[self.at].on_push(push, hand);
+    fn on_push(&mut self, push: BlockPush, context: &mut ActorContext<'_>) {
+        self.adversaries[self.at].on_push(push, context);
     }
 }

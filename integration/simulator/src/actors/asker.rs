@@ -9,7 +9,7 @@ use mod_smart::message::{Propose, Status};
 use mod_smart::{Digest, InstanceId, Message, Regency, ReplicaId};
 
 use super::tools::forge;
-use crate::actor::{Actor, Hand};
+use crate::actor::{Actor, ActorContext};
 
 #[derive(Debug, Default)]
 struct Asker {
@@ -27,31 +27,31 @@ impl Actor for Asker {
         "asker"
     }
 
-    fn on_send(&mut self, to: ReplicaId, message: Message, hand: &mut Hand<'_>) {
+    fn on_send(&mut self, to: ReplicaId, message: Message, context: &mut ActorContext<'_>) {
         match &message {
             Message::Status(status) => self.status = Some(*status),
             Message::Checkpoint(signed) => self.stable = signed.vote.instance,
             Message::Propose(propose) => self.proposed = Some(propose.clone()),
             _ => {}
         }
-        hand.send(to, message);
+        context.send(to, message);
     }
 
-    fn on_receive(&mut self, _from: ReplicaId, message: &Message, _hand: &mut Hand<'_>) -> bool {
+    fn on_receive(&mut self, _from: ReplicaId, message: &Message, _hand: &mut ActorContext<'_>) -> bool {
         if let Message::Propose(propose) = message {
             self.proposed = Some(propose.clone());
         }
         true
     }
 
-    fn on_tick(&mut self, hand: &mut Hand<'_>) {
-        let Some(status) = self.status.filter(|_| hand.random.u8(..4) == 0) else { return };
-        let Some(to) = forge::somebody(hand) else { return };
-        let kind = hand.random.u8(..6);
+    fn on_tick(&mut self, context: &mut ActorContext<'_>) {
+        let Some(status) = self.status.filter(|_| context.random.u8(..4) == 0) else { return };
+        let Some(to) = forge::somebody(context) else { return };
+        let kind = context.random.u8(..6);
         for at in 0..AT_ONCE {
             let question = match (kind, &self.proposed) {
                 (0, _) => {
-                    let seen: Vec<Digest> = hand.requests.iter().map(|request| request.digest()).collect();
+                    let seen: Vec<Digest> = context.requests.iter().map(|request| request.digest()).collect();
                     Message::FetchBodies(seen)
                 }
                 (1, Some(propose)) => Message::FetchBatch(propose.instance, propose.digest()),
@@ -64,7 +64,7 @@ impl Actor for Asker {
                 // Each question looks as if the answer to the one before had come.
                 _ => Message::FetchDecisions(InstanceId((status.delivered.0 + at).saturating_sub(AT_ONCE).max(1))),
             };
-            hand.send(to, question);
+            context.send(to, question);
         }
     }
 }

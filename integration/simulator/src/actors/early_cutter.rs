@@ -13,7 +13,7 @@ use fabric_proto::ChannelId;
 use mod_smart::limits::SESSION_LEAP_MAX;
 use mod_smart::{Client, Message, ReplicaId, Request, RequestId, Sealed, Sequence, SessionId};
 
-use crate::actor::{Actor, BlockPush, Hand};
+use crate::actor::{Actor, ActorContext, BlockPush};
 
 #[derive(Debug, Default)]
 struct EarlyCutter {
@@ -40,33 +40,33 @@ impl Actor for EarlyCutter {
         "early-cutter"
     }
 
-    fn on_send(&mut self, to: ReplicaId, message: Message, hand: &mut Hand<'_>) {
-        hand.send(to, message);
+    fn on_send(&mut self, to: ReplicaId, message: Message, context: &mut ActorContext<'_>) {
+        context.send(to, message);
     }
 
-    fn on_tick(&mut self, hand: &mut Hand<'_>) {
-        self.channel = self.channel.take().or_else(|| hand.requests.iter().find_map(channel_of));
+    fn on_tick(&mut self, context: &mut ActorContext<'_>) {
+        self.channel = self.channel.take().or_else(|| context.requests.iter().find_map(channel_of));
         let Some(channel) = self.channel.clone() else { return };
-        if self.asked < ASKED_MAX && hand.random.u8(..16) == 0 {
-            (0..self.burst).for_each(|_| self.ask(&channel, hand));
+        if self.asked < ASKED_MAX && context.random.u8(..16) == 0 {
+            (0..self.burst).for_each(|_| self.ask(&channel, context));
         }
     }
 
-    fn on_push(&mut self, push: BlockPush, hand: &mut Hand<'_>) {
+    fn on_push(&mut self, push: BlockPush, context: &mut ActorContext<'_>) {
         self.number = self.number.max(push.header.number);
-        hand.push(push);
+        context.push(push);
     }
 }
 
 impl EarlyCutter {
-    fn ask(&mut self, channel: &ChannelId, hand: &mut Hand<'_>) {
+    fn ask(&mut self, channel: &ChannelId, context: &mut ActorContext<'_>) {
         let next = self.number + 1;
-        let wild = hand.random.u64(..);
-        let Some(number) = hand.random.choice([next, next, next + 1, next + 2, self.number, wild, u64::MAX]) else {
+        let wild = context.random.u64(..);
+        let Some(number) = context.random.choice([next, next, next + 1, next + 2, self.number, wild, u64::MAX]) else {
             return;
         };
-        if hand.random.u8(..16) == 0 {
-            self.session = self.session.wrapping_add(hand.random.u64(1..1_000));
+        if context.random.u8(..16) == 0 {
+            self.session = self.session.wrapping_add(context.random.u64(1..1_000));
             self.sequence = 0;
         }
         self.sequence += 1;
@@ -75,13 +75,13 @@ impl EarlyCutter {
         // Sessions above those of the honest replica inside, which goes on asking when it is due, and not so far that
         // all would be refused for their numbers.
         let session = SessionId(SESSION_LEAP_MAX + self.session);
-        let requests = hand.coalition.iter().filter_map(|adversary| {
+        let requests = context.coalition.iter().filter_map(|adversary| {
             let id = RequestId { client: Client::Replica(adversary), session, sequence: Sequence(self.sequence) };
-            hand.key_of(adversary).map(|key| Request { id, body: body.clone() }.seal(hand.group, &key))
+            context.key_of(adversary).map(|key| Request { id, body: body.clone() }.seal(context.group, &key))
         });
         let requests: Vec<Sealed<Request>> = requests.collect();
-        for to in hand.others() {
-            hand.send(to, Message::Bodies(requests.clone()));
+        for to in context.others() {
+            context.send(to, Message::Bodies(requests.clone()));
         }
     }
 }

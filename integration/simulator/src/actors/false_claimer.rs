@@ -12,7 +12,7 @@ use mod_smart::message::Status;
 use mod_smart::{InstanceId, Message, Regency, ReplicaId};
 
 use super::tools::forge;
-use crate::actor::{Actor, Hand};
+use crate::actor::{Actor, ActorContext};
 
 #[derive(Debug, Default)]
 struct FalseClaimer {
@@ -28,43 +28,43 @@ impl Actor for FalseClaimer {
         "false-claimer"
     }
 
-    fn on_send(&mut self, to: ReplicaId, message: Message, hand: &mut Hand<'_>) {
+    fn on_send(&mut self, to: ReplicaId, message: Message, context: &mut ActorContext<'_>) {
         match message {
             Message::Status(status) => {
                 self.last = Some(status);
-                let claim = invent(status, hand);
-                hand.send(to, Message::Status(claim));
+                let claim = invent(status, context);
+                context.send(to, Message::Status(claim));
             }
-            message => hand.send(to, message),
+            message => context.send(to, message),
         }
     }
 
-    fn on_tick(&mut self, hand: &mut Hand<'_>) {
+    fn on_tick(&mut self, context: &mut ActorContext<'_>) {
         if let Some(status) = self.last
-            && hand.random.u8(..4) == 0
-            && let Some(to) = forge::somebody(hand)
+            && context.random.u8(..4) == 0
+            && let Some(to) = forge::somebody(context)
         {
-            let claim = invent(status, hand);
-            hand.send(to, Message::Status(claim));
+            let claim = invent(status, context);
+            context.send(to, Message::Status(claim));
             // A fetch request is also a claim: to have nothing, or to have everything but this.
-            let from = InstanceId(hand.random.u64(..=status.delivered.0.saturating_add(3)));
-            hand.send(to, Message::FetchDecisions(from));
+            let from = InstanceId(context.random.u64(..=status.delivered.0.saturating_add(3)));
+            context.send(to, Message::FetchDecisions(from));
         }
     }
 }
 
 /// A status with one or two false fields.
-fn invent(mut status: Status, hand: &mut Hand<'_>) -> Status {
-    for _ in 0..hand.random.u8(1..=2) {
-        let far = hand.random.choice([0, 1, 2, 40, 1 << 40, u64::MAX]).unwrap_or_default();
-        match hand.random.u8(..7) {
+fn invent(mut status: Status, context: &mut ActorContext<'_>) -> Status {
+    for _ in 0..context.random.u8(1..=2) {
+        let far = context.random.choice([0, 1, 2, 40, 1 << 40, u64::MAX]).unwrap_or_default();
+        match context.random.u8(..7) {
             0 => status.regency = Regency(status.regency.0.saturating_add(far)),
             1 => status.delivered = InstanceId(status.delivered.0.saturating_add(far)),
             2 => status.delivered = InstanceId(status.delivered.0.saturating_sub(far)),
             3 => status.wants = Regency(status.wants.0.saturating_add(far)),
-            4 => status.accept_time = [0, 1, 10_000_000_000, u64::MAX][hand.random.usize(..4)],
+            4 => status.accept_time = [0, 1, 10_000_000_000, u64::MAX][context.random.usize(..4)],
             5 => status.is_silent = true,
-            _ => (status.is_synced, status.is_proposed) = (hand.random.bool(), hand.random.bool()),
+            _ => (status.is_synced, status.is_proposed) = (context.random.bool(), context.random.bool()),
         }
     }
     status

@@ -12,7 +12,7 @@ use mod_smart::{Epoch, InstanceId, Message, ReplicaId};
 
 use super::tools::forge;
 use super::tools::sides::other_batch;
-use crate::actor::{Actor, Hand};
+use crate::actor::{Actor, ActorContext};
 
 #[derive(Debug, Default)]
 struct Hasty {
@@ -28,54 +28,54 @@ impl Actor for Hasty {
         "hasty"
     }
 
-    fn on_send(&mut self, to: ReplicaId, message: Message, hand: &mut Hand<'_>) {
+    fn on_send(&mut self, to: ReplicaId, message: Message, context: &mut ActorContext<'_>) {
         if let Message::Vote(signed) = &message
-            && forge::is_own_vote(signed, hand)
+            && forge::is_own_vote(signed, context)
         {
             self.last = Some(signed.vote);
             if signed.vote.kind == VoteKind::Write {
-                hand.send(to, forge::vote(Vote { kind: VoteKind::Accept, ..signed.vote }, hand));
+                context.send(to, forge::vote(Vote { kind: VoteKind::Accept, ..signed.vote }, context));
             }
         }
-        hand.send(to, message);
+        context.send(to, message);
     }
 
-    fn on_receive(&mut self, from: ReplicaId, message: &Message, hand: &mut Hand<'_>) -> bool {
+    fn on_receive(&mut self, from: ReplicaId, message: &Message, context: &mut ActorContext<'_>) -> bool {
         // Echoes every vote before its honest replica has voted, and votes for the opposite as well.
         if let Message::Vote(signed) = message
-            && hand.random.u8(..3) == 0
+            && context.random.u8(..3) == 0
         {
-            hand.send(from, forge::vote(signed.vote, hand));
-            let digest = forge::invented_digest(hand);
-            hand.send(from, forge::vote(Vote { digest, ..signed.vote }, hand));
+            context.send(from, forge::vote(signed.vote, context));
+            let digest = forge::invented_digest(context);
+            context.send(from, forge::vote(Vote { digest, ..signed.vote }, context));
         }
         if let Message::Propose(propose) = message
-            && hand.random.u8(..8) == 0
+            && context.random.u8(..8) == 0
         {
-            self.propose_too(propose, hand);
+            self.propose_too(propose, context);
         }
         true
     }
 
-    fn on_tick(&mut self, hand: &mut Hand<'_>) {
-        let Some(last) = self.last.filter(|_| hand.random.u8(..6) == 0) else { return };
-        let Some(to) = forge::somebody(hand) else { return };
-        let kind = if hand.random.bool() { VoteKind::Write } else { VoteKind::Accept };
-        let instance = InstanceId(last.instance.0 + hand.random.u64(..12));
-        let epoch = Epoch(last.epoch.0 + hand.random.u64(..3));
-        let digest = forge::invented_digest(hand);
-        hand.send(to, forge::vote(Vote { kind, instance, epoch, digest }, hand));
+    fn on_tick(&mut self, context: &mut ActorContext<'_>) {
+        let Some(last) = self.last.filter(|_| context.random.u8(..6) == 0) else { return };
+        let Some(to) = forge::somebody(context) else { return };
+        let kind = if context.random.bool() { VoteKind::Write } else { VoteKind::Accept };
+        let instance = InstanceId(last.instance.0 + context.random.u64(..12));
+        let epoch = Epoch(last.epoch.0 + context.random.u64(..3));
+        let digest = forge::invented_digest(context);
+        context.send(to, forge::vote(Vote { kind, instance, epoch, digest }, context));
     }
 }
 
 impl Hasty {
     /// Proposes as if it led: now, in the next instance, in the next epoch.
-    fn propose_too(&self, propose: &Propose, hand: &mut Hand<'_>) {
-        let requests = other_batch(&propose.requests, hand);
-        let instance = InstanceId(propose.instance.0 + hand.random.u64(..3));
-        let epoch = Epoch(propose.epoch.0 + hand.random.u64(..3));
-        for to in hand.others() {
-            hand.send(to, Message::Propose(Propose { instance, epoch, requests: requests.clone() }));
+    fn propose_too(&self, propose: &Propose, context: &mut ActorContext<'_>) {
+        let requests = other_batch(&propose.requests, context);
+        let instance = InstanceId(propose.instance.0 + context.random.u64(..3));
+        let epoch = Epoch(propose.epoch.0 + context.random.u64(..3));
+        for to in context.others() {
+            context.send(to, Message::Propose(Propose { instance, epoch, requests: requests.clone() }));
         }
     }
 }

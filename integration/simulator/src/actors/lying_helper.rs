@@ -14,7 +14,7 @@ use mod_smart::{Evidence, Message, Regency, ReplicaId};
 
 use super::tools::forge;
 use super::tools::memory::Memory;
-use crate::actor::{Actor, Hand};
+use crate::actor::{Actor, ActorContext};
 
 #[derive(Debug, Default)]
 struct LyingHelper {
@@ -30,21 +30,21 @@ impl Actor for LyingHelper {
         "lying-helper"
     }
 
-    fn on_send(&mut self, to: ReplicaId, message: Message, hand: &mut Hand<'_>) {
+    fn on_send(&mut self, to: ReplicaId, message: Message, context: &mut ActorContext<'_>) {
         let lie = match message {
             Message::Chunk(instance, index, chunk) => {
-                let index = if hand.random.bool() { index } else { index.wrapping_add(1) };
-                Some(Message::Chunk(instance, index, bend(&chunk, hand)))
+                let index = if context.random.bool() { index } else { index.wrapping_add(1) };
+                Some(Message::Chunk(instance, index, bend(&chunk, context)))
             }
             Message::Batch(instance, mut requests) => {
-                requests.push(forge::invented_digest(hand));
+                requests.push(forge::invented_digest(context));
                 Some(Message::Batch(instance, requests))
             }
             Message::Bodies(requests) if requests.len() > 1 => Some(Message::Bodies(requests[1..].to_vec())),
             Message::Bodies(_) => None,
-            Message::Decisions(decisions) => Some(Message::Decisions(retell(decisions, hand))),
+            Message::Decisions(decisions) => Some(Message::Decisions(retell(decisions, context))),
             Message::Stable(checkpoint, manifest) => {
-                let lie = forge::invented_manifest(hand).filter(|_| hand.random.bool());
+                let lie = forge::invented_manifest(context).filter(|_| context.random.bool());
                 Some(Message::Stable(checkpoint, lie.unwrap_or(manifest)))
             }
             Message::ProbeReply(reply) => Some(Message::ProbeReply(ProbeReply {
@@ -55,45 +55,45 @@ impl Actor for LyingHelper {
             })),
             // Votes for a state that nobody has.
             Message::Checkpoint(mut signed) => {
-                signed.vote.digest = forge::invented_digest(hand);
-                Some(Message::Checkpoint(signed.vote.sign(hand.group, hand.me, &hand.key())))
+                signed.vote.digest = forge::invented_digest(context);
+                Some(Message::Checkpoint(signed.vote.sign(context.group, context.me, &context.key())))
             }
             message => Some(message),
         };
-        lie.into_iter().for_each(|message| hand.send(to, message));
+        lie.into_iter().for_each(|message| context.send(to, message));
     }
 
-    fn on_receive(&mut self, from: ReplicaId, message: &Message, hand: &mut Hand<'_>) -> bool {
+    fn on_receive(&mut self, from: ReplicaId, message: &Message, context: &mut ActorContext<'_>) -> bool {
         self.memory.receive(message);
         // Answers a fetch with a checkpoint that has too few signatures to be stable.
         if matches!(message, Message::FetchDecisions(_) | Message::FetchChunk(..) | Message::Probe(_))
             && let Some((vote, signatures)) = self.memory.checkpoints().next_back()
             && let Some(checkpoint) = forge::stable(vote, signatures)
-            && let Some(manifest) = forge::invented_manifest(hand)
+            && let Some(manifest) = forge::invented_manifest(context)
         {
-            hand.send(from, Message::Stable(checkpoint, manifest));
+            context.send(from, Message::Stable(checkpoint, manifest));
         }
         true
     }
 }
 
 /// Changes one byte.
-fn bend(chunk: &Bytes, hand: &mut Hand<'_>) -> Bytes {
+fn bend(chunk: &Bytes, context: &mut ActorContext<'_>) -> Bytes {
     let mut bytes = chunk.to_vec();
     if !bytes.is_empty() {
-        let at = hand.random.usize(..bytes.len());
-        bytes[at] ^= hand.random.u8(1..);
+        let at = context.random.usize(..bytes.len());
+        bytes[at] ^= context.random.u8(1..);
     }
     bytes.into()
 }
 
 /// Decisions with a hole, in another order, or with a request less under the same proof.
-fn retell(mut decisions: Vec<DecidedBatch>, hand: &mut Hand<'_>) -> Vec<DecidedBatch> {
+fn retell(mut decisions: Vec<DecidedBatch>, context: &mut ActorContext<'_>) -> Vec<DecidedBatch> {
     if decisions.is_empty() {
         return decisions;
     }
-    let at = hand.random.usize(..decisions.len());
-    match hand.random.u8(..3) {
+    let at = context.random.usize(..decisions.len());
+    match context.random.u8(..3) {
         0 => drop(decisions.remove(at)),
         1 => decisions.reverse(),
         _ => drop(decisions[at].requests.pop()),

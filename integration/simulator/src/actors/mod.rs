@@ -17,50 +17,22 @@ pub(crate) mod mute;
 mod pass_through;
 mod regency;
 mod replayer;
+mod single;
 mod tools;
 mod wrong_block_signer;
 
 #[cfg(test)]
 mod tests;
 
-use self::leading::{censor, equivocator, slow_leader, smuggler, twin, withholder};
-use self::regency::{hider, leaper, stale, stopper, usurper, whisperer};
-use super::actor::Actor;
+use std::sync::LazyLock;
 
-/// Makes an actor from a seed.
-pub type Make = fn(u64) -> Box<dyn Actor>;
+use self::single::SINGLE;
+pub use crate::actor::Make;
 
 /// Every kind of adversary. Each gives its own name.
 #[must_use]
 pub fn all() -> &'static [Make] {
-    ALL
+    const OTHERS: &[Make] = &[any::make, pass_through::make];
+    static ALL: LazyLock<Vec<Make>> = LazyLock::new(|| [SINGLE, OTHERS].concat());
+    &ALL
 }
-
-/// The kinds that tell one kind of lie: all but the mixture and the honest one at the end.
-const SINGLE: &[Make] = ALL.split_at(ALL.len() - 2).0;
-
-const ALL: &[Make] = &[
-    equivocator::make,
-    twin::make,
-    hider::make,
-    leaper::make,
-    usurper::make,
-    whisperer::make,
-    stale::make,
-    replayer::make,
-    forger::make,
-    hasty::make,
-    mute::make,
-    slow_leader::make,
-    censor::make,
-    withholder::make,
-    stopper::make,
-    early_cutter::make,
-    lying_helper::make,
-    asker::make,
-    false_claimer::make,
-    wrong_block_signer::make,
-    smuggler::make,
-    any::make,
-    pass_through::make,
-];

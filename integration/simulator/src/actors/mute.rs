@@ -7,7 +7,7 @@
 use mod_smart::{Message, ReplicaId, Time};
 
 use super::tools::sides::{Side, side};
-use crate::actor::{Actor, BlockPush, Hand};
+use crate::actor::{Actor, ActorContext, BlockPush};
 
 /// Which messages it omits.
 #[derive(Clone, Copy, Debug)]
@@ -48,28 +48,28 @@ impl Actor for Mute {
         "mute"
     }
 
-    fn on_send(&mut self, to: ReplicaId, message: Message, hand: &mut Hand<'_>) {
+    fn on_send(&mut self, to: ReplicaId, message: Message, context: &mut ActorContext<'_>) {
         let is_silent = match self.0 {
-            Silence::Since(time) => hand.now >= time,
+            Silence::Since(time) => context.now >= time,
             Silence::Leading => matches!(message, Message::Propose(_) | Message::Sync(_)),
             Silence::Towards => side(Default::default(), Default::default(), to) == Side::Back,
-            Silence::Turns => hand.now.0 / SECOND % 2 == 1,
+            Silence::Turns => context.now.0 / SECOND % 2 == 1,
             Silence::Unhelpful => is_help(&message),
         };
-        if !is_silent || to == hand.me {
-            hand.send(to, message);
+        if !is_silent || to == context.me {
+            context.send(to, message);
         }
     }
 
-    fn on_push(&mut self, push: BlockPush, hand: &mut Hand<'_>) {
+    fn on_push(&mut self, push: BlockPush, context: &mut ActorContext<'_>) {
         let is_silent = match self.0 {
-            Silence::Since(time) => hand.now >= time,
-            Silence::Turns => hand.now.0 / SECOND % 2 == 1,
+            Silence::Since(time) => context.now >= time,
+            Silence::Turns => context.now.0 / SECOND % 2 == 1,
             Silence::Towards => push.frontend % 2 == 1,
             Silence::Leading | Silence::Unhelpful => false,
         };
         if !is_silent {
-            hand.push(push);
+            context.push(push);
         }
     }
 }

@@ -3,7 +3,7 @@
 
 use mod_smart::{Message, ReplicaId};
 
-use crate::actor::{Actor, Hand};
+use crate::actor::{Actor, ActorContext};
 
 struct PassThrough;
 
@@ -16,7 +16,7 @@ impl Actor for PassThrough {
         "pass-through"
     }
 
-    fn on_send(&mut self, to: ReplicaId, message: Message, hand: &mut Hand<'_>) {
-        hand.send(to, message);
+    fn on_send(&mut self, to: ReplicaId, message: Message, context: &mut ActorContext<'_>) {
+        context.send(to, message);
     }
 }

@@ -14,7 +14,7 @@ use mod_smart::message::Propose;
 use mod_smart::{Epoch, Message, Regency, ReplicaId};
 
 use super::tools::forge;
-use crate::actor::{Actor, Hand};
+use crate::actor::{Actor, ActorContext};
 
 #[derive(Debug, Default)]
 struct Replayer {
@@ -36,52 +36,52 @@ impl Actor for Replayer {
         "replayer"
     }
 
-    fn on_send(&mut self, to: ReplicaId, message: Message, hand: &mut Hand<'_>) {
-        self.keep(&message, hand);
-        if hand.random.u8(..8) == 0 {
-            let delay = Duration::from_millis(hand.random.u64(1..2_000));
-            hand.send_later(delay, to, message.clone());
+    fn on_send(&mut self, to: ReplicaId, message: Message, context: &mut ActorContext<'_>) {
+        self.keep(&message, context);
+        if context.random.u8(..8) == 0 {
+            let delay = Duration::from_millis(context.random.u64(1..2_000));
+            context.send_later(delay, to, message.clone());
         }
-        hand.send(to, message);
+        context.send(to, message);
     }
 
-    fn on_receive(&mut self, _from: ReplicaId, message: &Message, hand: &mut Hand<'_>) -> bool {
-        self.keep(message, hand);
+    fn on_receive(&mut self, _from: ReplicaId, message: &Message, context: &mut ActorContext<'_>) -> bool {
+        self.keep(message, context);
         true
     }
 
-    fn on_tick(&mut self, hand: &mut Hand<'_>) {
-        if hand.random.bool() {
+    fn on_tick(&mut self, context: &mut ActorContext<'_>) {
+        if context.random.bool() {
             return;
         }
-        let (Some(to), Some(old)) = (forge::somebody(hand), pick(&self.heard, hand)) else { return };
-        hand.send_bytes(to, old);
-        if let Some(old) = pick(&self.proposals, hand).filter(|_| hand.random.u8(..8) == 0) {
+        let (Some(to), Some(old)) = (forge::somebody(context), pick(&self.heard, context)) else { return };
+        context.send_bytes(to, old);
+        if let Some(old) = pick(&self.proposals, context).filter(|_| context.random.u8(..8) == 0) {
             let anew = Propose { epoch: Epoch(self.regency.0), ..old };
-            hand.send(to, Message::Propose(anew));
+            context.send(to, Message::Propose(anew));
         }
     }
 }
 
 impl Replayer {
-    fn keep(&mut self, message: &Message, hand: &mut Hand<'_>) {
+    fn keep(&mut self, message: &Message, context: &mut ActorContext<'_>) {
         self.regency = forge::regency_of(message).unwrap_or_default().max(self.regency);
         if let Message::Propose(propose) = message {
-            keep(&mut self.proposals, propose.clone(), hand);
+            keep(&mut self.proposals, propose.clone(), context);
         }
-        keep(&mut self.heard, message.encode(), hand);
+        keep(&mut self.heard, message.encode(), context);
     }
 }
 
-fn keep<T>(kept: &mut VecDeque<T>, new: T, hand: &mut Hand<'_>) {
+fn keep<T>(kept: &mut VecDeque<T>, new: T, context: &mut ActorContext<'_>) {
     if kept.len() < HEARD_MAX {
         kept.push_back(new);
-    } else if hand.random.u8(..4) == 0 {
-        let at = hand.random.usize(..HEARD_MAX);
+    } else if context.random.u8(..4) == 0 {
+        let at = context.random.usize(..HEARD_MAX);
         kept[at] = new;
     }
 }
 
-fn pick<T: Clone>(kept: &VecDeque<T>, hand: &mut Hand<'_>) -> Option<T> {
-    if kept.is_empty() { None } else { kept.get(hand.random.usize(..kept.len())).cloned() }
+fn pick<T: Clone>(kept: &VecDeque<T>, context: &mut ActorContext<'_>) -> Option<T> {
+    if kept.is_empty() { None } else { kept.get(context.random.usize(..kept.len())).cloned() }
 }

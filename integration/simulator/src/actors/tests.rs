@@ -11,7 +11,7 @@ use mod_smart::{
     Sealed, Sequence, SessionId, StopData, Sync, Time, View, Voters,
 };
 
-use crate::actor::{Actor, Hand, Outgoing};
+use crate::actor::{Actor, ActorContext, Outgoing};
 use crate::keys::{Key, Keys};
 
 const GROUP: GroupId = GroupId([3; 32]);
@@ -71,7 +71,7 @@ fn live(actor: &mut dyn Actor, seed: u64) -> Vec<(ReplicaId, Bytes)> {
         let now = Time(step * 10_000_000);
         let (random, sent) = (&mut random, &mut sent);
         sent.clear();
-        let mut hand = Hand {
+        let mut context = ActorContext {
             now,
             me,
             view: &view,
@@ -86,15 +86,15 @@ fn live(actor: &mut dyn Actor, seed: u64) -> Vec<(ReplicaId, Bytes)> {
         };
         for (from, speech) in &heard {
             for message in speech {
-                let _ = actor.on_receive(*from, message, &mut hand);
+                let _ = actor.on_receive(*from, message, &mut context);
             }
         }
         for message in &own {
-            for to in hand.others() {
-                actor.on_send(to, message.clone(), &mut hand);
+            for to in context.others() {
+                actor.on_send(to, message.clone(), &mut context);
             }
         }
-        (0..20).for_each(|_| actor.on_tick(&mut hand));
+        (0..20).for_each(|_| actor.on_tick(&mut context));
     }
     let bytes = |outgoing: Outgoing| match outgoing {
         Outgoing::Message { to, bytes, .. } => Some((to, bytes)),

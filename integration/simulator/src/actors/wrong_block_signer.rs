@@ -8,7 +8,7 @@
 use bytes::Bytes;
 use mod_smart::{Message, ReplicaId, Signature};
 
-use crate::actor::{Actor, BlockPush, Hand};
+use crate::actor::{Actor, ActorContext, BlockPush};
 use crate::keys::checksum;
 
 #[derive(Debug)]
@@ -25,11 +25,11 @@ impl Actor for WrongBlockSigner {
         "wrong-block-signer"
     }
 
-    fn on_send(&mut self, to: ReplicaId, message: Message, hand: &mut Hand<'_>) {
-        hand.send(to, message);
+    fn on_send(&mut self, to: ReplicaId, message: Message, context: &mut ActorContext<'_>) {
+        context.send(to, message);
     }
 
-    fn on_push(&mut self, mut push: BlockPush, hand: &mut Hand<'_>) {
+    fn on_push(&mut self, mut push: BlockPush, context: &mut ActorContext<'_>) {
         // Which lie a block gets is the same for all adversaries, so that their signatures add up.
         let number = push.header.number;
         match checksum(0xb10c, &number.to_be_bytes()) % 7 {
@@ -39,14 +39,14 @@ impl Actor for WrongBlockSigner {
             3 => push.metadata_value = lie_of(number),
             4 => {
                 push.signature = Signature([self.seed as u8; 64]);
-                return hand.push(push);
+                return context.push(push);
             }
             5 => push.data = push.data.map(|_| vec![lie_of(number)]),
-            _ if hand.random.bool() => return hand.push(push),
+            _ if context.random.bool() => return context.push(push),
             _ => return,
         }
-        push.sign(hand.me);
-        hand.push(push);
+        push.sign(context.me);
+        context.push(push);
     }
 }
 

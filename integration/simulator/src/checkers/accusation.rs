@@ -2,7 +2,7 @@
 
 use mod_smart::MisbehaviourKind;
 
-use super::{Checker, Observation, Scene};
+use super::checker::{Checker, Observation, Scene};
 
 pub(super) struct Accusation;
 

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use mod_smart::{Client, Digest, RequestId, Sealed, Voters};
 
-use super::{Checker, Health, Observation, Scene};
+use super::checker::{Checker, Health, Observation, Scene};
 use crate::keys::body_of;
 
 #[derive(Default)]

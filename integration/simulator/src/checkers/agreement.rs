@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use mod_smart::{Decision, Digest, InstanceId, ReplicaId, Sealed};
 
-use super::{Checker, Observation, Scene};
+use super::checker::{Checker, Observation, Scene};
 
 #[derive(Default)]
 pub(super) struct Agreement {

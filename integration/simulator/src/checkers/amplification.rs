@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use mod_smart::{Message, ReplicaId, Time};
 
-use super::{Checker, Observation, Scene};
-use crate::node::perform::DECISIONS_SERVED_BYTES;
+use super::checker::{Checker, Observation, Scene};
+use crate::node::decision_budget::DECISIONS_SERVED_BYTES;
 
 #[derive(Default)]
 pub(super) struct Amplification(BTreeMap<(ReplicaId, ReplicaId), Span>);

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use mod_smart::{ReplicaId, Time};
 
-use super::{Checker, Observation, Scene};
+use super::checker::{Checker, Observation, Scene};
 
 #[derive(Default)]
 pub(super) struct Bounds {

@@ -7,9 +7,10 @@
 use std::collections::BTreeSet;
 
 use mod_smart::certificate::{Vote, VoteKind};
-use mod_smart::{Digest, FaultModel, InstanceId, Message, Record, ReplicaId};
+use mod_smart::{Digest, FaultModel, InstanceId, Message, Record, ReplicaId, Voters};
 
-use super::{Checker, Health, Observation, Scene, signers};
+use super::checker::{Checker, Health, Observation, Scene};
+use crate::actor::BlockPush;
 use crate::keys::Keys;
 
 #[derive(Default)]
@@ -76,4 +77,9 @@ impl Checker for Certificate {
             _ => Ok(()),
         }
     }
+}
+
+/// Distinct members that sign, as a set.
+fn signers(pushes: &[(ReplicaId, BlockPush)]) -> Voters {
+    pushes.iter().map(|(replica, _)| *replica).collect()
 }

@@ -9,9 +9,9 @@ use fastrand::Rng;
 use mod_smart::synchronization::SignedStopData;
 use mod_smart::{Digest, InstanceId, Message, Regency, ReplicaId, View, selection};
 
+use super::checker::{Checker, Observation, Scene};
 use super::provable::Provable;
-use super::sets::{Said, each_set};
-use super::{Checker, Observation, Scene};
+use super::sets::{ReplicaStatement, each_set};
 use crate::keys::Keys;
 
 pub(super) struct Collects {
@@ -21,7 +21,7 @@ pub(super) struct Collects {
     random: Rng,
 }
 
-impl Said for SignedStopData {
+impl ReplicaStatement for SignedStopData {
     fn speaker(&self) -> usize {
         self.sender.index()
     }

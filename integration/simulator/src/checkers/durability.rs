@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use mod_smart::certificate::{Vote, VoteKind};
 use mod_smart::{Digest, Epoch, InstanceId, Message, Record, Regency, ReplicaId, RequestId};
 
-use super::{Checker, Health, Observation, Scene};
+use super::checker::{Checker, Health, Observation, Scene};
 
 #[derive(Default)]
 pub(super) struct Durability {

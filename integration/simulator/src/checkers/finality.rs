@@ -9,7 +9,7 @@ use blockcutter::CutBlock;
 use bytes::Bytes;
 use mod_smart::{ReplicaId, Voters};
 
-use super::{Checker, Observation, Scene};
+use super::checker::{Checker, Observation, Scene};
 
 #[derive(Default)]
 pub(super) struct Finality {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use frontend_client::finality::Finality;
 use mod_smart::ReplicaId;
 
-use super::{Checker, Observation, Scene};
+use super::checker::{Checker, Observation, Scene};
 
 #[derive(Default)]
 pub(super) struct HashChain {

@@ -2,7 +2,7 @@
 //!
 //! All correct participants then have the same state, in which every request is ordered.
 
-use super::{Checker, Observation, Scene};
+use super::checker::{Checker, Observation, Scene};
 
 pub(super) struct Liveness;
 

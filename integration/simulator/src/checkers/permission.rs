@@ -9,7 +9,7 @@ use blockcutter::CutBlock;
 use fabric_channel::{ChannelConfig, config_transaction, filters};
 use fabric_proto::Envelope;
 
-use super::{Checker, Observation, Scene};
+use super::checker::{Checker, Observation, Scene};
 
 pub(super) struct Permission {
     /// In force after the last block that was looked at.

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use mod_smart::certificate::{SignedVote, Vote, VoteKind};
 use mod_smart::{Digest, Epoch, InstanceId, Message, ReplicaId, Voters};
 
-use super::{Health, Observation, Scene};
+use super::checker::{Health, Observation, Scene};
 
 /// A decision: the batch, and the first epoch that it can be proven for.
 pub(super) type Decided = (Digest, Epoch);

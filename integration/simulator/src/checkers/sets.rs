@@ -3,7 +3,7 @@
 use fastrand::Rng;
 
 /// A statement of one replica.
-pub(super) trait Said {
+pub(super) trait ReplicaStatement {
     fn speaker(&self) -> usize;
 }
 
@@ -11,7 +11,7 @@ pub(super) trait Said {
 ///
 /// # Errors
 /// The first that `look` finds.
-pub(super) fn each_set<T: Said>(
+pub(super) fn each_set<T: ReplicaStatement>(
     said: &mut [T],
     size: usize,
     max: u64,
@@ -20,7 +20,7 @@ pub(super) fn each_set<T: Said>(
 ) -> Result<(), String> {
     if count(said, size) <= max {
         let end = said.len();
-        return choose(said, (0, end), size, look);
+        return choose(said, 0, end, size, look);
     }
     (0..max).try_for_each(|_| {
         random.shuffle(said);
@@ -37,7 +37,7 @@ pub(super) fn each_set<T: Said>(
 }
 
 /// How many sets there are: speaker by speaker, how often each size can be reached.
-fn count<T: Said>(said: &[T], size: usize) -> u64 {
+fn count<T: ReplicaStatement>(said: &[T], size: usize) -> u64 {
     let mut reached = vec![0_u64; size + 1];
     reached[0] = 1;
     for (at, one) in said.iter().enumerate().filter(|(at, one)| is_new(*one, &said[..*at])) {
@@ -50,9 +50,10 @@ fn count<T: Said>(said: &[T], size: usize) -> u64 {
 }
 
 /// What stands before `chosen` is in the set, what stands from `end` on is not; all ways to go on from there.
-fn choose<T: Said>(
+fn choose<T: ReplicaStatement>(
     said: &mut [T],
-    (chosen, end): (usize, usize),
+    chosen: usize,
+    end: usize,
     size: usize,
     look: &mut dyn FnMut(&[T]) -> Result<(), String>,
 ) -> Result<(), String> {
@@ -62,17 +63,17 @@ fn choose<T: Said>(
     if end - chosen < size - chosen {
         return Ok(());
     }
-    choose(said, (chosen, end - 1), size, look)?;
+    choose(said, chosen, end - 1, size, look)?;
     if !is_new(&said[end - 1], &said[..chosen]) {
         return Ok(());
     }
     said.swap(chosen, end - 1);
-    let found = choose(said, (chosen + 1, end), size, look);
+    let found = choose(said, chosen + 1, end, size, look);
     said.swap(chosen, end - 1);
     found
 }
 
-fn is_new<T: Said>(one: &T, chosen: &[T]) -> bool {
+fn is_new<T: ReplicaStatement>(one: &T, chosen: &[T]) -> bool {
     chosen.iter().all(|other| other.speaker() != one.speaker())
 }
 
@@ -82,7 +83,7 @@ mod tests {
 
     use super::*;
 
-    impl Said for (usize, char) {
+    impl ReplicaStatement for (usize, char) {
         fn speaker(&self) -> usize {
             self.0
         }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use mod_smart::{InstanceId, ReplicaId};
 
-use super::{Checker, Observation, Scene};
+use super::checker::{Checker, Observation, Scene};
 
 #[derive(Default)]
 pub(super) struct TotalOrder(BTreeMap<ReplicaId, InstanceId>);

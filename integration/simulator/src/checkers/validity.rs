@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use mod_smart::{Client, Digest};
 
-use super::{Checker, Observation, Scene};
+use super::checker::{Checker, Observation, Scene};
 
 #[derive(Default)]
 pub(super) struct Validity(BTreeSet<Digest>);

@@ -24,7 +24,7 @@ pub(crate) struct AdversaryClient {
     name: usize,
     session: SessionId,
     next: Sequence,
-    pub(super) sent: Vec<Bytes>,
+    pub sent: Vec<Bytes>,
     /// How many more times all its identities will submit at once.
     crowds: u32,
 }
@@ -35,7 +35,13 @@ impl AdversaryClient {
         Self { random, names, name: 0, session, next: Sequence(1), sent: Vec::new(), crowds: CROWDS_MAX }
     }
 
-    fn request(&mut self, session: SessionId, sequence: Sequence, (config, envelope): (u64, Bytes)) -> Sealed<Request> {
+    fn request(
+        &mut self,
+        session: SessionId,
+        sequence: Sequence,
+        envelopes: &mut dyn FnMut() -> (u64, Bytes),
+    ) -> Sealed<Request> {
+        let (config, envelope) = envelopes();
         let mut bundle = RequestBatchBuilder::new();
         // It may name any configuration, which determines where and when its envelope is validated.
         let named = [config, config, config + 1, config.saturating_sub(1)][self.random.usize(..4)];
@@ -44,20 +50,20 @@ impl AdversaryClient {
     }
 
     /// The requests of its next attack.
-    pub(super) fn trick(&mut self, envelopes: &mut dyn FnMut() -> (u64, Bytes)) -> Vec<Sealed<Request>> {
+    pub fn trick(&mut self, envelopes: &mut dyn FnMut() -> (u64, Bytes)) -> Vec<Sealed<Request>> {
         let (session, sequence) = (self.session, self.next);
         match self.random.u8(..7) {
             0 => {
                 self.next = sequence.next();
-                vec![self.request(session, sequence, envelopes()), self.request(session, sequence, envelopes())]
+                vec![self.request(session, sequence, envelopes), self.request(session, sequence, envelopes)]
             }
             1 => {
                 let far = Sequence(any_number(&mut self.random));
-                vec![self.request(session, far, envelopes())]
+                vec![self.request(session, far, envelopes)]
             }
             2 => {
                 let other = SessionId(any_number(&mut self.random));
-                vec![self.request(other, sequence, envelopes())]
+                vec![self.request(other, sequence, envelopes)]
             }
             3 => {
                 let next = [session.0.saturating_add(1), any_number(&mut self.random)][self.random.usize(..2)];
@@ -67,18 +73,18 @@ impl AdversaryClient {
             4 if self.names > 1 => {
                 self.name = self.random.usize(..self.names);
                 self.next = Sequence(1);
-                vec![self.request(session, Sequence(1), envelopes())]
+                vec![self.request(session, Sequence(1), envelopes)]
             }
             _ => {
                 self.next = sequence.next();
-                vec![self.request(session, sequence, envelopes())]
+                vec![self.request(session, sequence, envelopes)]
             }
         }
     }
 
     /// One request under each of its names, if these are more than replicas remember: as small as can be, in a session
     /// that is open.
-    pub(super) fn crowd(&mut self, lowest_open: SessionId) -> Vec<Sealed<Request>> {
+    pub fn crowd(&mut self, lowest_open: SessionId) -> Vec<Sealed<Request>> {
         if self.names <= CLIENTS_MAX || self.crowds == 0 || self.random.u8(..4) > 0 {
             return Vec::new();
         }

@@ -64,7 +64,7 @@ pub(crate) enum Effect {
 impl Frontend {
     /// Starts a session on a channel with this genesis hash. The window bounds how far it numbers requests beyond the
     /// lowest unacknowledged one.
-    pub fn new(at: usize, view: View, genesis: [u8; 32], (session, session_window): (SessionId, u64)) -> Self {
+    pub fn new(at: usize, view: View, genesis: [u8; 32], session: SessionId, session_window: u64) -> Self {
         let id = id_of(at);
         let outboxes: Vec<_> = view.replicas().map(|_| Mailbox::default()).collect();
         let key = Arc::new(Key::frontend(id));

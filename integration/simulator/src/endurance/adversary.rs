@@ -97,7 +97,8 @@ impl Adversary {
     /// the order in which they are evicted, so that each raises it.
     pub fn flood(
         &mut self,
-        (before, now): (Duration, Duration),
+        before: Duration,
+        now: Duration,
         floor: SessionId,
     ) -> Option<(Vec<Sealed<Request>>, Habit)> {
         let (per_s, under_new_names, habit) = self.habits.iter().find_map(|habit| match habit.deed {

@@ -28,7 +28,7 @@ pub(super) struct Harm {
 
 /// Watches the clients and the correct replicas.
 #[derive(Default)]
-pub(super) struct Judge {
+pub(super) struct HarmMonitor {
     harm: Harm,
     is_calm: bool,
     submitted: u64,
@@ -39,7 +39,7 @@ pub(super) struct Judge {
     decided: Vec<(Digest, Duration)>,
 }
 
-impl Judge {
+impl HarmMonitor {
     /// The number of a new request.
     pub const fn submit(&mut self) -> u64 {
         self.submitted += 1;

@@ -16,7 +16,7 @@ use replica_host::replica::own_requests::OwnRequests;
 
 use super::adversary::Adversary;
 use super::frontend::Frontend;
-use super::judge::{Harm, Judge};
+use super::judge::{Harm, HarmMonitor};
 use super::setting::{GROUP, Mishap, RESTART_TAKES, Setting};
 use super::strategy::{Deed, Plan, Topic};
 use crate::keys::{Key, Keys};
@@ -31,7 +31,7 @@ struct World {
     nodes: Vec<Node>,
     frontends: Vec<Frontend>,
     adversary: Adversary,
-    judge: Judge,
+    judge: HarmMonitor,
 }
 
 #[derive(Default)]
@@ -94,7 +94,7 @@ pub(super) fn run(plan: &Plan, stage: Stage) -> Harm {
         nodes: view.replicas().map(|_| Node::default()).collect(),
         frontends: (0..FRONTENDS).map(|at| Frontend::new(FrontendId([at; 32]), &view)).collect(),
         adversary: Adversary::new(plan, view.clone()),
-        judge: Judge::default(),
+        judge: HarmMonitor::default(),
         view,
     };
     match plan.setting.mishap {
@@ -145,8 +145,8 @@ impl World {
 
     #[expect(clippy::expect_used, reason = "nothing damages a store here")]
     fn recover(&self, me: ReplicaId) -> (Replica, Vec<Action>) {
-        let (member, nonce) = ((me, self.view.clone(), self.setting.limits()), || self.now.as_secs() + 1);
-        self.nodes[me.index()].store.start(member, Founding::Unknown, nonce).expect("a replica")
+        let (view, limits, nonce) = (self.view.clone(), self.setting.limits(), || self.now.as_secs() + 1);
+        self.nodes[me.index()].store.start(me, view, limits, Founding::Unknown, nonce).expect("a replica")
     }
 
     fn befall(&mut self, mishap: Mishap) {
@@ -232,7 +232,7 @@ impl World {
         }
         let stranger = Client::Frontend(FrontendId([FRONTENDS; 32]));
         let floor = self.process(adversary).map(|process| process.replica.lowest_session(stranger)).unwrap_or_default();
-        let Some((requests, habit)) = self.adversary.flood((now - TICK, now), floor) else { return };
+        let Some((requests, habit)) = self.adversary.flood(now - TICK, now, floor) else { return };
         for peer in self.view.replicas().filter(|peer| *peer != adversary && habit.applies(Some(*peer), now)) {
             if !matches!(habit.deed, Deed::Flood { in_sessions: true, .. }) {
                 self.post(adversary, peer, &Message::Bodies(requests.clone()), Duration::ZERO);

@@ -1,10 +1,6 @@
-//! What disturbs a run besides adversaries.
+//! The kinds of faults, and the state of their injection. `crate::world::faults` injects them.
 
-mod early_disk_loss;
-mod hand_overs;
 mod kind;
-pub(crate) mod nemesis;
-mod upgrade;
 
 use blockcutter::Level;
 use blockcutter::level::Members;
@@ -21,7 +17,7 @@ use super::queue::Place;
 pub(crate) struct Nemesis {
     pub random: Rng,
     /// Whether all correct replicas have started to vote.
-    is_founded: bool,
+    pub is_founded: bool,
 }
 
 impl Nemesis {
@@ -34,13 +30,13 @@ impl Nemesis {
 pub(crate) struct Upgrade {
     pub members: Members,
     /// A consent names its member, so one key does for all.
-    key: Member,
+    pub key: Member,
     /// The levels that the group is to reach, one after the other.
-    levels: &'static [Level],
+    pub levels: &'static [Level],
     /// To the next level, of the members that were upgraded for it, in their order.
-    consents: Vec<Bytes>,
-    gone_back: Option<Place>,
+    pub consents: Vec<Bytes>,
+    pub gone_back: Option<Place>,
     /// For each level that was reached, the instance that ordered the first command to rise to it.
-    raised_by: Vec<InstanceId>,
-    random: Rng,
+    pub raised_by: Vec<InstanceId>,
+    pub random: Rng,
 }

@@ -1,11 +1,10 @@
-//! A model peer for each channel, and what must hold whenever the operator has finished a procedure.
+//! What must hold for the model peer of each channel, and whenever the operator has finished a procedure.
 //!
 //! A group and an instance have one decision, ever. Every certified block extends the model peer's chain, has no
 //! envelope twice unless its first block is pruned, and has none that was sent for another chain of the name. What a frontend has acknowledged gets
 //! into a certified block. No node deletes the chain that its operator has joined. After each procedure every node has
 //! every block and votes in each of its groups that can work, and every channel orders an envelope.
 
-use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::rc::Rc;
 use std::time::Duration;
@@ -21,32 +20,6 @@ use super::{NODES, World};
 use crate::channel::genesis::payload;
 use crate::checkers::Violation;
 use crate::queue::Place;
-
-/// A peer of one chain, with what its clients have sent.
-pub(super) struct Peer {
-    pub newest: Rc<Block>,
-    sent: BTreeSet<Bytes>,
-    /// Acknowledged, and not committed yet.
-    owed: BTreeSet<Bytes>,
-    /// Committed, with an entry for each copy that may follow.
-    repeatable: Vec<Bytes>,
-}
-
-impl Peer {
-    pub fn new(genesis: &Rc<Block>) -> Self {
-        Self { newest: Rc::clone(genesis), sent: BTreeSet::new(), owed: BTreeSet::new(), repeatable: Vec::new() }
-    }
-
-    /// Lets the chain have one more copy.
-    pub fn allow_repeat(&mut self, envelope: Bytes) {
-        self.repeatable.push(envelope);
-    }
-
-    /// Whether the chain may have this envelope now.
-    fn commit(&mut self, envelope: &Bytes) -> bool {
-        self.sent.remove(envelope) || self.repeatable.extract_if(.., |it| it == envelope).next().is_some()
-    }
-}
 
 impl World {
     /// Sends a new envelope for the chain that exists under the name, if it is that of the route.
@@ -180,7 +153,7 @@ impl World {
             let orders = |place, group| {
                 world.peers.keys().filter_map(|id| world.route(place, id)).any(|it| it.era.group.id() == group)
             };
-            let holds = |seat| world.group_state(seat).is_some_and(|state| state.holds_requests);
+            let holds = |hosted_id| world.group_state(hosted_id).is_some_and(|state| state.holds_requests);
             let is_lost = |group| (0..NODES).filter(|place| world.standing((*place, group)).votes).count() < 3;
             let is_asleep = world.histories.keys().all(|&group| {
                 let is_quiescent = |place| world.run_of((place, group)).is_none() || orders(place, group);

@@ -6,32 +6,22 @@ use std::time::Duration;
 use blockcutter::{Command, command};
 use fabric_proto::{ChannelId, Envelope};
 use frontend_client::dispatch::Amount;
-use mod_smart::{Client, Event, FrontendId, ReplicaId, Request, RequestId, Sealed, Sequence, SessionId, Time, Voters};
+use mod_smart::{Client, Event, FrontendId, ReplicaId, Request, RequestId, Sequence, SessionId, Voters};
 
-use super::chain::{Era, Route};
-use super::memory::Role;
-use super::{Happening, Seat, World};
+use super::chain::Route;
+use super::state::memory::Role;
+use super::state::submission::Submission;
+use super::{Happening, HostedId, World};
 use crate::keys::Key;
 use crate::queue::Place;
-
-/// One request, in a session of its own.
-pub(super) struct Submission {
-    era: Rc<Era>,
-    command: Command,
-    request: Sealed<Request>,
-    /// The node whose own frontend has made it.
-    pub frontend_at: Option<Place>,
-    holders: Voters,
-    deadline: Time,
-}
 
 impl World {
     /// The path of a node's own frontend, while the channel is open there.
     pub(super) fn route(&self, place: Place, id: &ChannelId) -> Option<Route> {
         let Role::Ordering { group, .. } = self.role(place, id)? else { return None };
-        let (seat, newest) = ((place, *group), self.ledger(place, id).newest?);
-        self.hosted(seat)?.channels.get(id).filter(|channel| channel.is_open && !channel.has_moved)?;
-        let base = self.state(seat)?.rules.closings().base(id);
+        let (hosted_id, newest) = ((place, *group), self.ledger(place, id).newest?);
+        self.hosted(hosted_id)?.channels.get(id).filter(|channel| channel.is_open && !channel.has_moved)?;
+        let base = self.state(hosted_id)?.rules.closings().base(id);
         (newest.era.group.id() == *group).then(|| Route { era: Rc::clone(&newest.era), base })
     }
 
@@ -74,10 +64,10 @@ impl World {
         self.submissions.get(&number).and_then(|it| it.frontend_at).is_some_and(|place| !self.reaches(place, member))
     }
 
-    pub(super) fn take_request(&mut self, seat: Seat, number: u64) {
-        self.knock(seat);
+    pub(super) fn take_request(&mut self, hosted_id: HostedId, number: u64) {
+        self.knock(hosted_id);
         let (Some(submission), Some(hosted), Some(state)) =
-            (self.submissions.get(&number), self.hosted(seat), self.state(seat))
+            (self.submissions.get(&number), self.hosted(hosted_id), self.state(hosted_id))
         else {
             return;
         };
@@ -87,23 +77,25 @@ impl World {
             return;
         };
         let is_deserted = !hosted.channels.is_empty() && hosted.channels.values().all(|channel| channel.has_moved);
-        let is_followed = |id: &ChannelId| self.process(seat.0).is_some_and(|it| it.life.departures().is_followed(id));
+        let is_followed =
+            |id: &ChannelId| self.process(hosted_id.0).is_some_and(|it| it.life.departures().is_followed(id));
         let passes_on = |id: &ChannelId| {
             let last = state.tip(id).filter(|_| hosted.channels.contains_key(id) && !is_followed(id));
-            last.is_some_and(|last| self.ledger(seat.0, id).search_after(last.number).covers_new_envelopes())
+            last.is_some_and(|last| self.ledger(hosted_id.0, id).search_after(last.number).covers_new_envelopes())
         };
-        let has_left = |id: &ChannelId| self.process(seat.0).is_some_and(|it| it.life.departures().has(id, seat.1));
+        let has_left =
+            |id: &ChannelId| self.process(hosted_id.0).is_some_and(|it| it.life.departures().has(id, hosted_id.1));
         if is_deserted || !state.rules.can_carry(&submission.command, has_left, passes_on) {
             self.count("requests that a node could not carry");
         } else if state.rules.has_reached(channel, *sequence) {
             let (request, channel) = (submission.request.clone(), channel.clone());
             if let Command::Envelopes { envelopes, .. } = &submission.command {
-                let of_others = envelopes.iter().filter(|_| submission.frontend_at != Some(seat.0));
+                let of_others = envelopes.iter().filter(|_| submission.frontend_at != Some(hosted_id.0));
                 let digests: Vec<_> = of_others.map(|envelope| Envelope::digest_of(envelope)).collect();
                 let content = (request.digest(), &channel, Amount::one(request.bytes().len()));
-                self.dispatch(seat, |dispatcher, now, exits| dispatcher.on_request(content, &digests, now, exits));
+                self.dispatch(hosted_id, |dispatcher, now, exits| dispatcher.on_request(content, &digests, now, exits));
             }
-            self.work(seat, [Event::Request(request)].into());
+            self.work(hosted_id, [Event::Request(request)].into());
         }
     }
 

@@ -13,18 +13,10 @@ use frontend_client::limits::SUBMIT_TIMEOUT;
 use mod_smart::{ReplicaId, Voters};
 
 use super::chain::Route;
-use super::faults::Deed;
-use super::{Happening, NODES, Seat, World};
+use super::state::faulty::Misconduct;
+use super::state::memory::Admitted;
+use super::{Happening, HostedId, NODES, World};
 use crate::queue::Place;
-
-/// An envelope with what its frontend knew of the channel when it came.
-#[derive(Clone, Debug)]
-pub(super) struct Admitted {
-    route: Route,
-    envelope: Bytes,
-    /// The number of the client's call that waits for it. None waits for a forwarded copy.
-    call: Option<u64>,
-}
 
 #[derive(Default)]
 pub(super) struct Exits {
@@ -43,55 +35,57 @@ impl World {
     /// A client sends to one node, or to all as a gateway does.
     pub(super) fn broadcast(&mut self, id: &ChannelId, envelope: &Bytes) {
         let (first, count) = (self.random.usize(..NODES), if self.random.bool() { 1 } else { NODES });
-        self.broadcast_to(id, envelope, (first, count));
+        self.broadcast_to(id, envelope, first, count);
     }
 
-    pub(super) fn broadcast_to(&mut self, id: &ChannelId, envelope: &Bytes, (first, count): (Place, usize)) {
+    pub(super) fn broadcast_to(&mut self, id: &ChannelId, envelope: &Bytes, first: Place, count: usize) {
         self.on_sent(id, envelope);
         for place in (first..first + count).map(|place| place % NODES) {
             let takes = !self.is_faulty(place) && self.verdict(place, id).is_some_and(Verdict::takes_envelopes);
             let Some(route) = self.route(place, id).filter(|_| takes) else { continue };
-            let (seat, from) = ((place, route.era.group.id()), (Envelope::digest_of(envelope), Source(count as u64)));
-            let admitted = Admitted { route, envelope: envelope.clone(), call: self.begin_call(seat) };
-            self.dispatch(seat, |it, now, exits| it.on_client(admitted, from, now, exits));
+            let (hosted_id, from) =
+                ((place, route.era.group.id()), (Envelope::digest_of(envelope), Source(count as u64)));
+            let admitted = Admitted { route, envelope: envelope.clone(), call: self.begin_call(hosted_id) };
+            self.dispatch(hosted_id, |it, now, exits| it.on_client(admitted, from, now, exits));
         }
     }
 
-    fn begin_call(&mut self, seat: Seat) -> Option<u64> {
+    fn begin_call(&mut self, hosted_id: HostedId) -> Option<u64> {
         let now = self.now;
-        let calls = &mut self.run_mut(seat)?.calls;
+        let calls = &mut self.run_mut(hosted_id)?.calls;
         let call = calls.last_key_value().map_or(0, |(last, _)| last + 1);
         calls.insert(call, now);
         Some(call)
     }
 
     /// The node's timer, as exact as a tick.
-    pub(super) fn wake_dispatcher(&mut self, seat: Seat) {
-        self.dispatch(seat, |dispatcher, now, exits| {
+    pub(super) fn wake_dispatcher(&mut self, hosted_id: HostedId) {
+        self.dispatch(hosted_id, |dispatcher, now, exits| {
             if dispatcher.deadline().is_some_and(|deadline| deadline <= now) {
                 dispatcher.on_wake(now, exits);
             }
         });
     }
 
-    pub(super) fn take_forwarded(&mut self, seat: Seat, member: ReplicaId, admitted: Admitted) {
+    pub(super) fn take_forwarded(&mut self, hosted_id: HostedId, member: ReplicaId, admitted: Admitted) {
         let Route { era, base } = &admitted.route;
-        let is_current =
-            self.route(seat.0, era.channel()).is_some_and(|ours| (ours.era.number, ours.base) == (era.number, *base));
-        if is_current && !self.does(seat, Deed::Withhold) {
+        let is_current = self
+            .route(hosted_id.0, era.channel())
+            .is_some_and(|ours| (ours.era.number, ours.base) == (era.number, *base));
+        if is_current && !self.does(hosted_id, Misconduct::Withhold) {
             self.count("envelopes forwarded");
             let digest = Envelope::digest_of(&admitted.envelope);
-            self.dispatch(seat, |it, now, exits| it.on_forwarded(admitted, (digest, member), now, exits));
+            self.dispatch(hosted_id, |it, now, exits| it.on_forwarded(admitted, (digest, member), now, exits));
         }
     }
 
     pub(super) fn dispatch(
         &mut self,
-        seat: Seat,
+        hosted_id: HostedId,
         work: impl FnOnce(&mut Dispatcher<Admitted>, Instant, &mut Exits),
     ) -> Option<()> {
         let time = self.now;
-        let (now, mut exits, run) = (self.instant(), Exits::default(), self.run_mut(seat)?);
+        let (now, mut exits, run) = (self.instant(), Exits::default(), self.run_mut(hosted_id)?);
         let (me, leader) = (run.me, run.replica.leader());
         let leader = match run.replica.is_synced() {
             false => Leader::Unknown,
@@ -101,31 +95,31 @@ impl World {
         run.dispatcher.follow(leader, now, &mut exits);
         run.dispatcher.on_progress((run.replica.delivered(), run.replica.highest_claimed_by_most(time)), now);
         work(&mut run.dispatcher, now, &mut exits);
-        self.check_deadline(seat, &exits);
+        self.check_deadline(hosted_id, &exits);
         for Admitted { route, envelope, .. } in exits.submitted {
             let number = self.submit(&route, route.envelopes(route.era.config.sequence(), envelope));
-            self.submissions.get_mut(&number)?.frontend_at = Some(seat.0);
+            self.submissions.get_mut(&number)?.frontend_at = Some(hosted_id.0);
         }
         for Admitted { envelope, .. } in exits.acknowledged {
             self.count("envelopes acknowledged without a request of their frontend");
-            self.check_ordered(seat, &envelope);
+            self.check_ordered(hosted_id, &envelope);
             self.on_acknowledged(&envelope);
         }
         for _ in exits.given_up {
             self.count("envelopes given up");
-            self.check_left_behind(seat);
+            self.check_left_behind(hosted_id);
         }
         for (leader, admitted) in exits.forwarded {
-            let to = (self.hosted(seat)?.members[leader.index()], seat.1);
+            let to = (self.hosted(hosted_id)?.members[leader.index()], hosted_id.1);
             self.after_delay(Happening::Forward(to, me, admitted));
         }
         Some(())
     }
 
     /// Ends the calls whose envelopes have left. Each tick comes here, so one that stays is noticed.
-    fn check_deadline(&mut self, seat @ (place, group): Seat, exits: &Exits) {
+    fn check_deadline(&mut self, hosted_id @ (place, group): HostedId, exits: &Exits) {
         let now = self.now;
-        let Some(run) = self.run_mut(seat) else { return };
+        let Some(run) = self.run_mut(hosted_id) else { return };
         let left = exits.submitted.iter().chain(&exits.acknowledged).chain(&exits.given_up);
         for call in left.filter_map(|admitted| admitted.call) {
             run.calls.remove(&call);
@@ -136,15 +130,15 @@ impl World {
     }
 
     /// One envelope fills a block here, so an ordered one is in a block at once.
-    fn check_ordered(&mut self, (place, _): Seat, envelope: &Bytes) {
+    fn check_ordered(&mut self, (place, _): HostedId, envelope: &Bytes) {
         if !self.blocks.values().any(|block| block.data.contains(envelope)) {
             self.violate("dispatch", format!("node {place} acknowledges an envelope that no group has ordered"));
         }
     }
 
     /// No member of these worlds lies in its STATUS, so the claims are true.
-    fn check_left_behind(&mut self, seat @ (place, _): Seat) {
-        let (Some(hosted), Some(run)) = (self.hosted(seat), self.run_of(seat)) else { return };
+    fn check_left_behind(&mut self, hosted_id @ (place, _): HostedId) {
+        let (Some(hosted), Some(run)) = (self.hosted(hosted_id), self.run_of(hosted_id)) else { return };
         let (now, ours, members) = (self.now, run.replica.delivered(), hosted.members.len());
         let ahead =
             run.claims.values().filter(|(theirs, heard)| *theirs > ours && now < heard.after(SILENCE_MAX)).count();

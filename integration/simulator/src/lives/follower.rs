@@ -13,22 +13,10 @@ use frontend_client::late_start::ConsenterAddresses;
 use mod_smart::Time;
 
 use super::chain::{Block, Era};
-use super::faults::Deed;
+use super::state::faulty::Misconduct;
+use super::state::node::Follower;
 use super::{FRONTENDS, NODES, World};
 use crate::queue::Place;
-
-#[derive(Clone)]
-pub(super) struct Follower {
-    join: Rc<Block>,
-    turns: Turns,
-    next: u64,
-    pub why: Why,
-    /// Has it yet to report that a group has continued the chain of Fabric's orderers?
-    pub is_taking_over: bool,
-    /// The beginning of the present turn, or of the next one.
-    turn_at: Time,
-    block_at: Time,
-}
 
 impl Follower {
     pub fn new(join: Rc<Block>, why: Why, next: u64, attempt: usize, now: Time) -> Self {
@@ -98,7 +86,8 @@ impl World {
         let id = join.era.channel();
         let present = self.peers.get(id).map_or(&join.era, |peer| &peer.newest.era);
         let tolerates_a_fault = [&join.era, present].iter().all(|era| era.group.view().f() > 0);
-        let [lies, drips] = [Deed::Mislead, Deed::Withhold].map(|it| tolerates_a_fault && self.would(source, it));
+        let [lies, drips] =
+            [Misconduct::Mislead, Misconduct::Withhold].map(|it| tolerates_a_fault && self.would(source, it));
         // One that alone has the old blocks could delay by the length of the chain
         // (docs/internals/pruning.md#fast-forward).
         if drips && self.correct_holder(id, follower.next).is_none() {

@@ -17,13 +17,13 @@ use frontend_client::executed::{Executed, Noted};
 use mod_smart::{Decision, Digest, InstanceId, Sealed};
 
 use super::chain::Era;
-use super::memory::{Attached, BacklogEntry, Hosted, Role, State};
-use super::{Happening, Seat, World};
+use super::state::memory::{Attached, BacklogEntry, Hosted, Role, State};
+use super::{Happening, HostedId, World};
 use crate::queue::Place;
 
 impl World {
-    pub(super) fn state(&self, seat: Seat) -> Option<Rc<State>> {
-        Some(Rc::clone(&self.hosted(seat)?.run.as_ref()?.state))
+    pub(super) fn state(&self, hosted_id: HostedId) -> Option<Rc<State>> {
+        Some(Rc::clone(&self.hosted(hosted_id)?.run.as_ref()?.state))
     }
 
     /// Lets a node know a group, which does not run yet.
@@ -39,23 +39,23 @@ impl World {
 
     /// Takes a channel in, and starts the group if it does not run.
     pub(super) fn attach(&mut self, place: Place, era: &Rc<Era>, channel: Option<Attached>) -> Result<(), Failure> {
-        let (seat, id, is_news) = ((place, era.group.id()), era.channel(), channel.is_some());
+        let (hosted_id, id, is_news) = ((place, era.group.id()), era.channel(), channel.is_some());
         let Some(hosted) = self.host(place, &era.group) else { return Ok(()) };
         hosted.channels.extend(channel.map(|channel| (id.clone(), channel)));
         if hosted.run.is_none() {
-            self.start_replica(seat, None);
-        } else if is_news && self.take_up(seat, id).is_err() {
-            self.hosted_mut(seat).into_iter().for_each(|hosted| drop(hosted.channels.remove(id)));
+            self.start_replica(hosted_id, None);
+        } else if is_news && self.take_up(hosted_id, id).is_err() {
+            self.hosted_mut(hosted_id).into_iter().for_each(|hosted| drop(hosted.channels.remove(id)));
             return Err(Failure::OtherChain("the group has another chain of this name".to_owned()));
         }
         Ok(())
     }
 
-    pub(super) fn deliver(&mut self, seat @ (place, group): Seat, decision: &Decision) {
-        let (Some(before), Some(state)) = (self.state(seat), self.execute(seat, decision)) else { return };
+    pub(super) fn deliver(&mut self, hosted_id @ (place, group): HostedId, decision: &Decision) {
+        let (Some(before), Some(state)) = (self.state(hosted_id), self.execute(hosted_id, decision)) else { return };
         let (now, notes) = (self.now, self.nodes[place].disk.notes.clone());
         let has_reached = |id: &ChannelId| state.rules.closings().base(id) >= notes.base(group, id);
-        let Some(Hosted { run: Some(run), channels, slept, .. }) = self.hosted_mut(seat) else { return };
+        let Some(Hosted { run: Some(run), channels, slept, .. }) = self.hosted_mut(hosted_id) else { return };
         run.state = Rc::clone(&state);
         let backlog = state.backlog.iter().filter(|it| decision.instance > slept.1 && has_reached(&it.channel));
         let is_replay = run.since == now || run.replica.is_silent();
@@ -63,12 +63,12 @@ impl World {
         let ids: Vec<_> = channels.keys().cloned().collect();
         let requests = &decision.requests;
         let executed = Executed { requests, noted: &state.noted, outputs: &state.outputs, ordering: &state.ordering };
-        self.dispatch(seat, |dispatcher, now, exits| executed.tell(dispatcher, now, exits));
+        self.dispatch(hosted_id, |dispatcher, now, exits| executed.tell(dispatcher, now, exits));
         for id in ids {
             let base = state.rules.closings().base(&id);
             let is_closed = base > before.rules.closings().base(&id) && base > notes.base(group, &id);
-            if let Err(cause) = if is_closed { Err(Cause::OtherGenesis) } else { self.take_up(seat, &id) } {
-                self.refuse(seat, &id, cause);
+            if let Err(cause) = if is_closed { Err(Cause::OtherGenesis) } else { self.take_up(hosted_id, &id) } {
+                self.refuse(hosted_id, &id, cause);
                 continue;
             }
             let Some(ledger) = self.nodes[place].disk.ledgers.get_mut(&id).filter(|_| has_reached(&id)) else {
@@ -83,29 +83,32 @@ impl World {
     }
 
     /// Goes on from a checkpoint.
-    pub(super) fn restore_state(&mut self, seat: Seat, instance: InstanceId) {
-        let state = self.histories.get(&seat.1).and_then(|history| history.get(instance.0 as usize - 1)).cloned();
-        let (Some(state), Some(Hosted { run: Some(run), channels, .. })) = (state, self.hosted_mut(seat)) else {
+    pub(super) fn restore_state(&mut self, hosted_id: HostedId, instance: InstanceId) {
+        let state = self.histories.get(&hosted_id.1).and_then(|history| history.get(instance.0 as usize - 1)).cloned();
+        let (Some(state), Some(Hosted { run: Some(run), channels, .. })) = (state, self.hosted_mut(hosted_id)) else {
             return;
         };
         run.state = Rc::clone(&state);
         let ids: Vec<_> = channels.keys().cloned().collect();
-        self.dispatch(seat, |dispatcher, _, exits| {
+        self.dispatch(hosted_id, |dispatcher, _, exits| {
             frontend_client::executed::report_restored(&state.ordering, dispatcher, exits)
         });
         for id in ids {
-            if let Err(cause) = self.take_up(seat, &id) {
-                self.refuse(seat, &id, cause);
+            if let Err(cause) = self.take_up(hosted_id, &id) {
+                self.refuse(hosted_id, &id, cause);
             }
         }
     }
 
     /// Brings a channel's flags up to the state, unless that has another chain.
-    fn take_up(&mut self, seat @ (place, group): Seat, id: &ChannelId) -> Result<(), Cause> {
+    fn take_up(&mut self, hosted_id @ (place, group): HostedId, id: &ChannelId) -> Result<(), Cause> {
         let (ledger, base) = (self.ledger(place, id), self.nodes[place].disk.notes.base(group, id));
-        let stretch =
-            self.state(seat).filter(|it| it.rules.closings().base(id) >= base).and_then(|it| it.ordering.stretch(id));
-        let (Some(stretch), Some(channel)) = (stretch, self.hosted(seat).and_then(|it| it.channels.get(id))) else {
+        let stretch = self
+            .state(hosted_id)
+            .filter(|it| it.rules.closings().base(id) >= base)
+            .and_then(|it| it.ordering.stretch(id));
+        let (Some(stretch), Some(channel)) = (stretch, self.hosted(hosted_id).and_then(|it| it.channels.get(id)))
+        else {
             return Ok(());
         };
         let fits =
@@ -117,19 +120,19 @@ impl World {
         if !fits {
             return Err(Cause::OtherHistory);
         }
-        if let Some(channel) = self.hosted_mut(seat).and_then(|hosted| hosted.channels.get_mut(id)) {
+        if let Some(channel) = self.hosted_mut(hosted_id).and_then(|hosted| hosted.channels.get_mut(id)) {
             (channel.is_open, channel.has_moved) = (true, channel.has_moved || stretch.is_moved);
         }
         Ok(())
     }
 
-    fn refuse(&mut self, seat @ (place, _): Seat, id: &ChannelId, cause: Cause) {
+    fn refuse(&mut self, hosted_id @ (place, _): HostedId, id: &ChannelId, cause: Cause) {
         if !cause.spares_other_channels() {
             return self.queue.after(self.now, Duration::ZERO, Happening::Crash(place));
         }
         self.count("chains that a group turned down");
-        self.hosted_mut(seat).into_iter().for_each(|hosted| drop(hosted.channels.remove(id)));
-        if matches!(self.role(place, id), Some(Role::Ordering { group, .. }) if *group == seat.1) {
+        self.hosted_mut(hosted_id).into_iter().for_each(|hosted| drop(hosted.channels.remove(id)));
+        if matches!(self.role(place, id), Some(Role::Ordering { group, .. }) if *group == hosted_id.1) {
             self.report(place, id, Event::Refused);
         }
     }
@@ -150,8 +153,8 @@ impl World {
         }
     }
 
-    fn execute(&mut self, seat @ (place, group): Seat, decision: &Decision) -> Option<Rc<State>> {
-        let (before, at) = (self.state(seat)?, decision.instance);
+    fn execute(&mut self, hosted_id @ (place, group): HostedId, decision: &Decision) -> Option<Rc<State>> {
+        let (before, at) = (self.state(hosted_id)?, decision.instance);
         let requests: Vec<Digest> = decision.requests.iter().map(Sealed::<mod_smart::Request>::digest).collect();
         if let Some(known) = self.histories.entry(group).or_default().get(at.0 as usize - 1).cloned() {
             if known.requests != requests {

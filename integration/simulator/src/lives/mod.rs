@@ -20,7 +20,6 @@ mod dispatch;
 mod faults;
 mod follower;
 mod group;
-mod memory;
 mod node;
 mod operator;
 mod performer;
@@ -28,6 +27,7 @@ mod pruning;
 mod replica;
 mod resubmission;
 mod serving;
+mod state;
 mod takeover;
 mod trial;
 mod upkeep;
@@ -44,12 +44,11 @@ use fabric_proto::ChannelId;
 use mod_smart::{GroupId, ReplicaId, Time};
 
 use self::chain::Block;
-use self::checks::Peer;
-use self::clients::Submission;
-use self::dispatch::Admitted;
-use self::faults::Faulty;
-use self::memory::History;
-use self::node::Node;
+use self::state::faulty::Faulty;
+use self::state::memory::{Admitted, History};
+use self::state::node::Node;
+use self::state::peer::Peer;
+use self::state::submission::Submission;
 use crate::checkers::Violation;
 use crate::queue::{Place, Queue};
 use crate::series::{Outcome, Worlds};
@@ -119,8 +118,8 @@ struct World {
     violation: Option<Violation>,
 }
 
-/// A replica at a node.
-type Seat = (Place, GroupId);
+/// Names a replica by its node and its group.
+type HostedId = (Place, GroupId);
 
 #[derive(Debug)]
 enum Happening {
@@ -130,17 +129,17 @@ enum Happening {
     Tick(Place, u64),
     /// Likewise. It has waited for the lock of the `Life`.
     Tell(Place, u64, Box<Input>),
-    Wake(Seat),
+    Wake(HostedId),
     Message {
-        to: Seat,
+        to: HostedId,
         from: Place,
         bytes: Bytes,
     },
-    Request(Seat, u64),
+    Request(HostedId, u64),
     Resend(u64),
     Broadcast(ChannelId, Bytes),
     /// From the frontend of this member to that of the leader.
-    Forward(Seat, ReplicaId, Admitted),
+    Forward(HostedId, ReplicaId, Admitted),
 }
 
 impl World {
@@ -197,13 +196,13 @@ impl World {
             Happening::Tick(place, number) if is_of(self, place, number) => self.tick(place, number),
             Happening::Tell(place, number, input) if is_of(self, place, number) => drop(self.tell(place, *input, None)),
             Happening::Tick(..) | Happening::Tell(..) => {}
-            Happening::Wake(seat) => self.wake(seat),
+            Happening::Wake(hosted_id) => self.wake(hosted_id),
             Happening::Message { to, .. } | Happening::Request(to, _) if self.hanging == Some(to.0) => {}
             Happening::Message { to, from, .. } if self.is_cut(from, to.0) => {}
             Happening::Message { to, from, bytes } => self.take_message(to, from, bytes),
             Happening::Request(to, number) if self.lacks_session(number, to.0) || self.stalled.contains(&to.0) => {}
-            Happening::Request(seat, number) => self.take_request(seat, number),
-            Happening::Forward(seat, from, envelope) => self.take_forwarded(seat, from, envelope),
+            Happening::Request(hosted_id, number) => self.take_request(hosted_id, number),
+            Happening::Forward(hosted_id, from, envelope) => self.take_forwarded(hosted_id, from, envelope),
             Happening::Broadcast(id, envelope) => self.broadcast(&id, &envelope),
             Happening::Resend(number) => self.send_submission(number),
         }

@@ -1,92 +1,19 @@
-//! A node: what its disk holds, what its process remembers, and how it starts and crashes.
+//! How a node starts and crashes.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
 use blockcutter::Level;
-use blockcutter::update_rule::Signers;
 use channel_life::life::{Found, Input, Life, Scope, Span, Survey};
-use channel_life::notes::{Left, Mark, Notes};
 use channel_life::recovery::is_by_recovery;
-use channel_life::resubmission::Destinations;
-use channel_life::serving::Judge;
 use fabric_proto::ChannelId;
-use mod_smart::GroupId;
 
-use super::chain::{Block, Era, Ledger};
-use super::follower::Follower;
-use super::memory::{BacklogEntry, Hosted, Role};
-use super::pruning::Search;
-use super::{Happening, NODES, Seat, World};
+use super::chain::{Era, Ledger};
+use super::state::memory::{Hosted, Role};
+use super::state::node::Process;
+use super::{Happening, HostedId, NODES, World};
 use crate::queue::Place;
-use crate::store::Store;
-
-#[derive(Default)]
-pub(super) struct Node {
-    pub disk: Disk,
-    pub process: Option<Process>,
-    /// It crashes after so many more steps.
-    pub fuse: Option<u32>,
-    /// After so many more steps that need the disk one fails, and the process lives on.
-    pub refusal_after: Option<u32>,
-    /// The nodes that its frontend cannot reach.
-    pub cut_off_from: Vec<Place>,
-    /// The nodes that its operator has told it not to wait for in a takeover.
-    pub takes_over_without: Vec<Place>,
-    /// Is the disk of a frontend full?
-    pub is_full: bool,
-}
-
-#[derive(Clone, Default)]
-pub(super) struct Disk {
-    pub joined: BTreeMap<ChannelId, Rc<Block>>,
-    pub removing: BTreeSet<ChannelId>,
-    pub left: BTreeMap<ChannelId, Left>,
-    pub notes: Notes,
-    pub fenced: BTreeSet<GroupId>,
-    /// The blocks that it has signed in recoveries, by their predecessors.
-    pub signed: BTreeMap<[u8; 32], [u8; 32]>,
-    pub marks: BTreeMap<ChannelId, Mark>,
-    /// What Fabric's orderer has left; none where its files are damaged.
-    pub old_chains: BTreeMap<ChannelId, Option<Rc<Block>>>,
-    pub ledgers: BTreeMap<ChannelId, Ledger>,
-    /// The last ledger that was set aside under each name.
-    pub set_aside: BTreeMap<ChannelId, Ledger>,
-    pub groups: BTreeMap<GroupId, Folder>,
-}
-
-pub(super) struct Process {
-    pub number: u64,
-    pub life: Life,
-    pub roles: BTreeMap<ChannelId, Role>,
-    pub groups: BTreeMap<GroupId, Hosted>,
-    /// The former groups that it may have to rejoin.
-    pub remembered: BTreeMap<GroupId, Rc<Era>>,
-    pub judges: BTreeMap<ChannelId, Judge>,
-    pub signers: Arc<Signers>,
-    pub is_gathering: bool,
-    pub followers: BTreeMap<ChannelId, Follower>,
-    pub destinations: Destinations<()>,
-    pub fast_forwards: BTreeMap<ChannelId, Search>,
-}
-
-/// The folder of a group. The application's state is in the history of the world.
-#[derive(Clone, Default)]
-pub(super) struct Folder {
-    pub store: Store,
-    /// The backlog at the last checkpoint.
-    pub spool: Vec<BacklogEntry>,
-    pub has_decided: bool,
-}
-
-impl Disk {
-    /// What the manual has the operator copy.
-    pub fn backup(&self) -> Self {
-        Self { groups: BTreeMap::new(), old_chains: BTreeMap::new(), ..self.clone() }
-    }
-}
 
 impl World {
     pub(super) fn process(&self, place: Place) -> Option<&Process> {
@@ -97,11 +24,11 @@ impl World {
         self.nodes[place].process.as_mut()
     }
 
-    pub(super) fn hosted(&self, (place, group): Seat) -> Option<&Hosted> {
+    pub(super) fn hosted(&self, (place, group): HostedId) -> Option<&Hosted> {
         self.process(place)?.groups.get(&group)
     }
 
-    pub(super) fn hosted_mut(&mut self, (place, group): Seat) -> Option<&mut Hosted> {
+    pub(super) fn hosted_mut(&mut self, (place, group): HostedId) -> Option<&mut Hosted> {
         self.process_mut(place)?.groups.get_mut(&group)
     }
 

@@ -24,8 +24,8 @@ use fabric_proto::ChannelId;
 use mod_smart::GroupId;
 
 use super::chain::{Block, Ledger, MEMORY, Route};
-use super::checks::Peer;
-use super::node::Disk;
+use super::state::node::Disk;
+use super::state::peer::Peer;
 use super::{FRONTENDS, Happening, NODES, World};
 use crate::channel::genesis;
 use crate::checkers::Violation;
@@ -35,7 +35,7 @@ pub(super) type Done = Result<(), Violation>;
 
 /// What the operator keeps in his drawer.
 #[derive(Default)]
-struct Drawer {
+struct OperatorRecords {
     backups: [Disk; NODES],
     /// The last blocks of chains that he has removed.
     removed: Vec<Rc<Block>>,
@@ -50,7 +50,7 @@ struct Drawer {
 impl World {
     pub(super) fn operate(&mut self, has_frontends: bool) -> Done {
         (0..NODES).for_each(|place| self.start(place));
-        let mut drawer = Drawer::default();
+        let mut drawer = OperatorRecords::default();
         if self.random.u8(..5) == 0 {
             self.migrate(&ChannelId::new("a").map_err(mishap)?)?;
         }
@@ -96,7 +96,12 @@ impl World {
         if self.random.bool() { self.migrate_with_a_follower(&id) } else { self.remove_without_a_quorum(&id) }
     }
 
-    fn take_a_procedure(&mut self, drawer: &mut Drawer, has_frontends: bool, procedures_per_update: u8) -> Done {
+    fn take_a_procedure(
+        &mut self,
+        drawer: &mut OperatorRecords,
+        has_frontends: bool,
+        procedures_per_update: u8,
+    ) -> Done {
         let (name, place) = (["a", "a", "b", "b", "c"][self.random.usize(..5)], self.random.usize(..NODES));
         let id = ChannelId::new(name).map_err(mishap)?;
         let (exists, procedure) = (self.peers.contains_key(&id), self.random.u8(..23));
@@ -171,7 +176,7 @@ impl World {
         }
     }
 
-    fn create(&mut self, id: &ChannelId, drawer: &Drawer) -> Done {
+    fn create(&mut self, id: &ChannelId, drawer: &OperatorRecords) -> Done {
         let earlier = drawer.removed.iter().enumerate().rfind(|(_, last)| last.era.channel() == id);
         if earlier.is_some() && self.is_below_guard() {
             return Ok(());
@@ -238,7 +243,7 @@ impl World {
         Ok(None)
     }
 
-    fn remove_everywhere(&mut self, id: &ChannelId, drawer: &mut Drawer) -> Done {
+    fn remove_everywhere(&mut self, id: &ChannelId, drawer: &mut OperatorRecords) -> Done {
         self.begin("channels removed everywhere");
         drawer.removed.extend(self.peers.remove(id).map(|peer| peer.newest));
         // The manual has him make new backups after a removal.
@@ -286,7 +291,7 @@ impl World {
     }
 
     /// He goes on as soon as the node says that it is ready, perhaps with the next node.
-    fn restore(&mut self, place: Place, drawer: &mut Drawer) -> Done {
+    fn restore(&mut self, place: Place, drawer: &mut OperatorRecords) -> Done {
         if !self
             .peers
             .values()
@@ -303,7 +308,7 @@ impl World {
         })
     }
 
-    fn lose_disk(&mut self, place: Place, drawer: &mut Drawer) {
+    fn lose_disk(&mut self, place: Place, drawer: &mut OperatorRecords) {
         drawer.removed_at_restore = drawer.removed.len();
         self.stop(place);
         self.nodes[place].disk = if self.random.bool() { drawer.backups[place].clone() } else { Disk::default() };
@@ -326,7 +331,7 @@ impl World {
     }
 
     /// The manuals of earlier releases allowed it, and those kept no notes.
-    fn delete_former_group(&mut self, drawer: &mut Drawer) -> Done {
+    fn delete_former_group(&mut self, drawer: &mut OperatorRecords) -> Done {
         let mut groups: Vec<_> = self.named_groups().collect();
         groups.retain(|group| self.peers.values().all(|peer| peer.newest.era.group.id() != *group));
         let Some(group) = self.random.choice(groups) else { return Ok(()) };
@@ -408,7 +413,7 @@ impl World {
     }
 }
 
-impl Drawer {
+impl OperatorRecords {
     fn removals(&self, id: &ChannelId) -> usize {
         self.removed.iter().filter(|last| last.era.channel() == id).count()
     }

@@ -17,9 +17,9 @@ use fabric_proto::ChannelId;
 use mod_smart::GroupId;
 
 use super::chain::{Block, Era, Ledger, MEMORY};
-use super::follower::Follower;
-use super::memory::{Attached, Role};
-use super::{Happening, Seat, World};
+use super::state::memory::{Attached, Role};
+use super::state::node::Follower;
+use super::{Happening, HostedId, World};
 use crate::queue::Place;
 
 impl World {
@@ -216,16 +216,16 @@ impl World {
         Ok(None)
     }
 
-    fn perform_on_group(&mut self, seat @ (place, group): Seat, step: GroupStep) {
+    fn perform_on_group(&mut self, hosted_id @ (place, group): HostedId, step: GroupStep) {
         let remembered = self.process(place).and_then(|process| process.remembered.get(&group).cloned());
         match (step, remembered) {
             (GroupStep::NoteBegun, _) => {
-                let (votes, disk) = (self.standing(seat).votes, &mut self.nodes[place].disk);
+                let (votes, disk) = (self.standing(hosted_id).votes, &mut self.nodes[place].disk);
                 disk.notes.add(Note::Begun(group));
                 disk.groups.entry(group).or_default().has_decided |= votes;
-                self.run_mut(seat).into_iter().for_each(|run| run.is_noted = votes);
+                self.run_mut(hosted_id).into_iter().for_each(|run| run.is_noted = votes);
             }
-            (GroupStep::Sleep { settled, is_on_call }, _) => self.sleep(seat, settled, is_on_call),
+            (GroupStep::Sleep { settled, is_on_call }, _) => self.sleep(hosted_id, settled, is_on_call),
             (GroupStep::Inquire, Some(era)) => {
                 let replies = self.census(&era.group, era.channel());
                 if (Census { view: era.group.view(), replies: &replies }).can_readmit() {
@@ -237,12 +237,12 @@ impl World {
                 drop(self.attach(place, &era, None));
             }
             (GroupStep::Inquire | GroupStep::Rejoin, None) => {}
-            (GroupStep::VoteOnClosing(id, closes), _) => self.vote_on_closing(seat, &id, closes),
+            (GroupStep::VoteOnClosing(id, closes), _) => self.vote_on_closing(hosted_id, &id, closes),
         }
     }
 
-    fn look_at_name(&self, seat @ (place, group): Seat, id: &ChannelId) -> Option<Input> {
-        let rules = &self.state(seat)?.rules;
+    fn look_at_name(&self, hosted_id @ (place, group): HostedId, id: &ChannelId) -> Option<Input> {
+        let rules = &self.state(hosted_id)?.rules;
         let occupant = rules.stretch(id).map(|stretch| Occupant {
             opened_at: stretch.opened_at,
             has_blocks: stretch.tip != stretch.opened_at,
@@ -253,8 +253,9 @@ impl World {
             Some(_) => Holders::Nobody,
             None => Holders::Unknown,
         };
-        let holders = self.hosted(seat)?.members.iter().copied().filter(|other| *other != place).map(holds).max()?;
-        let level = self.agreed_level(self.hosted(seat)?.members.iter().copied());
+        let holders =
+            self.hosted(hosted_id)?.members.iter().copied().filter(|other| *other != place).map(holds).max()?;
+        let level = self.agreed_level(self.hosted(hosted_id)?.members.iter().copied());
         let (base, may_close) = (rules.closings().base(id), level >= Level::GUARDED);
         Some(Input::Name(id.clone(), NameState { occupant, base, holders, may_close }))
     }

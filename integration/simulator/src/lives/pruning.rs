@@ -5,18 +5,11 @@ use std::rc::Rc;
 use channel_life::pruning::{Limit, Needs};
 use fabric_proto::ChannelId;
 use frontend_client::late_start::{ConsenterAddresses, LateStart};
-use mod_smart::Time;
 
 use super::chain::{Era, Ledger, MEMORY};
+use super::state::node::Search;
 use super::{NODES, World};
 use crate::queue::Place;
-
-/// The search of a ledger that waits for one block.
-pub(super) struct Search {
-    next: u64,
-    rules: LateStart,
-    due: Time,
-}
 
 impl World {
     /// As far as the node allows.

@@ -6,13 +6,13 @@ use std::time::Duration;
 use channel_life::resubmission::{Onward, Search, Seen, time_in_memory};
 
 use super::chain::{Ledger, MEMORY};
-use super::memory::BacklogEntry;
-use super::{Seat, World};
+use super::state::memory::BacklogEntry;
+use super::{HostedId, World};
 
 impl World {
-    pub(super) fn pass_on(&mut self, seat @ (place, group): Seat) -> Option<()> {
-        let mut backlog = std::mem::take(&mut self.run_mut(seat)?.backlog);
-        backlog.retain_mut(|left| self.try_to_pass_on(seat, left).is_none());
+    pub(super) fn pass_on(&mut self, hosted_id @ (place, group): HostedId) -> Option<()> {
+        let mut backlog = std::mem::take(&mut self.run_mut(hosted_id)?.backlog);
+        backlog.retain_mut(|left| self.try_to_pass_on(hosted_id, left).is_none());
         let (now, spool) = (self.now, &mut self.nodes[place].disk.groups.get_mut(&group)?.spool);
         spool.retain(|kept| backlog.iter().any(|it| it.envelope == kept.envelope));
         let (mut spooled, mut is_held_back) = (0, false);
@@ -31,12 +31,12 @@ impl World {
                 format!("a moved channel holds back the checkpoints of group {group} at {place}"),
             );
         }
-        self.run_mut(seat)?.backlog.extend(backlog);
+        self.run_mut(hosted_id)?.backlog.extend(backlog);
         Some(())
     }
 
     /// None as long as the envelope has to wait.
-    fn try_to_pass_on(&mut self, (place, group): Seat, left: &mut BacklogEntry) -> Option<()> {
+    fn try_to_pass_on(&mut self, (place, group): HostedId, left: &mut BacklogEntry) -> Option<()> {
         if left.submission.map_or(Some(false), |number| self.is_acknowledged(number))? {
             return Some(());
         }

@@ -9,10 +9,10 @@ use channel_life::report::MemberReport;
 use channel_life::serving::{self, Consenter, Evidence, Follower, Group, Heights, Judge, Member, Presence, Verdict};
 use fabric_proto::ChannelId;
 
-use super::faults::Deed;
 use super::follower::witnesses;
-use super::memory::Role;
-use super::{NODES, Seat, World};
+use super::state::faulty::Misconduct;
+use super::state::memory::Role;
+use super::{HostedId, NODES, World};
 use crate::checkers::Violation;
 use crate::queue::Place;
 
@@ -52,18 +52,18 @@ impl World {
         Ok(())
     }
 
-    pub(super) fn report_to_members(&mut self, seat: Seat) -> Option<()> {
-        let (hosted, run) = (self.hosted(seat)?, self.run_of(seat)?);
-        let has_blocks = |id: &&ChannelId| self.heights(seat, id).is_some_and(|it| it.stored >= it.taken_up);
-        let is_unserved = |id: &&ChannelId| has_blocks(id) && self.verdict(seat.0, id) != Some(&Verdict::Serving);
-        let others = hosted.members.iter().filter(|other| **other != seat.0);
-        let heard: Vec<_> = others.filter_map(|other| self.report_of(seat, *other)).collect();
+    pub(super) fn report_to_members(&mut self, hosted_id: HostedId) -> Option<()> {
+        let (hosted, run) = (self.hosted(hosted_id)?, self.run_of(hosted_id)?);
+        let has_blocks = |id: &&ChannelId| self.heights(hosted_id, id).is_some_and(|it| it.stored >= it.taken_up);
+        let is_unserved = |id: &&ChannelId| has_blocks(id) && self.verdict(hosted_id.0, id) != Some(&Verdict::Serving);
+        let others = hosted.members.iter().filter(|other| **other != hosted_id.0);
+        let heard: Vec<_> = others.filter_map(|other| self.report_of(hosted_id, *other)).collect();
         let samples = |id| {
             let before = run.report.as_ref().map_or(&[][..], |report| report.samples_of(id));
-            forks::samples(&self.ledger(seat.0, id), before, heard.iter().map(|report| report.samples_of(id)))
+            forks::samples(&self.ledger(hosted_id.0, id), before, heard.iter().map(|report| report.samples_of(id)))
         };
         let members = || hosted.members.iter().zip(hosted.group.view().replicas());
-        let unlinked = members().filter(|(other, _)| self.report_of(seat, **other).is_none());
+        let unlinked = members().filter(|(other, _)| self.report_of(hosted_id, **other).is_none());
         let mut report = MemberReport {
             votes: !run.replica.is_silent(),
             delivered: run.replica.delivered(),
@@ -73,20 +73,20 @@ impl World {
             unlinked: unlinked.map(|(_, replica)| replica).collect(),
             ..MemberReport::default()
         };
-        if self.does(seat, Deed::Boast) {
+        if self.does(hosted_id, Misconduct::Boast) {
             (report.votes, report.delivered.0) = (true, u64::MAX);
             report.channels.extend(self.peers.keys().cloned());
             report.unserved.clear();
-        } else if self.does(seat, Deed::Deny) {
+        } else if self.does(hosted_id, Misconduct::Deny) {
             report = MemberReport { samples: report.samples, ..MemberReport::default() };
             report.samples.values_mut().flatten().for_each(|sample| sample.header_hash[0] ^= 1);
         }
-        self.run_mut(seat)?.report = Some(Arc::new(report));
+        self.run_mut(hosted_id)?.report = Some(Arc::new(report));
         Some(())
     }
 
-    /// The latest one that has reached this seat.
-    fn report_of(&self, (place, group): Seat, member: Place) -> Option<&Arc<MemberReport>> {
+    /// The latest one that has reached this replica.
+    fn report_of(&self, (place, group): HostedId, member: Place) -> Option<&Arc<MemberReport>> {
         self.run_of((member, group))?.report.as_ref().filter(|_| !self.is_cut(place, member))
     }
 
@@ -114,28 +114,33 @@ impl World {
         Some(())
     }
 
-    fn heights(&self, seat: Seat, id: &ChannelId) -> Option<Heights> {
-        let (channel, ledger) = (self.hosted(seat)?.channels.get(id)?, self.ledger(seat.0, id));
-        let tip = self.state(seat).and_then(|state| state.tip(id)).filter(|_| channel.is_open);
+    fn heights(&self, hosted_id: HostedId, id: &ChannelId) -> Option<Heights> {
+        let (channel, ledger) = (self.hosted(hosted_id)?.channels.get(id)?, self.ledger(hosted_id.0, id));
+        let tip = self.state(hosted_id).and_then(|state| state.tip(id)).filter(|_| channel.is_open);
         let cut = tip.unwrap_or(channel.era.founded_at).number + 1;
         // A block is stored as it is cut, so whatever is missing has to come from others.
         Some(Heights { taken_up: cut, cut, stored: ledger.height(), certified: ledger.next })
     }
 
-    fn consenter_evidence<'a>(&self, seat: Seat, id: &ChannelId, group: Option<&'a Group>) -> Option<Consenter<'a>> {
-        let (channel, heights) = (self.hosted(seat)?.channels.get(id)?, self.heights(seat, id)?);
-        let newest = self.ledger(seat.0, id).newest?;
+    fn consenter_evidence<'a>(
+        &self,
+        hosted_id: HostedId,
+        id: &ChannelId,
+        group: Option<&'a Group>,
+    ) -> Option<Consenter<'a>> {
+        let (channel, heights) = (self.hosted(hosted_id)?.channels.get(id)?, self.heights(hosted_id, id)?);
+        let newest = self.ledger(hosted_id.0, id).newest?;
         Some(Consenter {
-            group_id: seat.1,
+            group_id: hosted_id.1,
             group,
             config: Arc::clone(&newest.era.config),
-            signers: Arc::clone(&self.process(seat.0)?.signers),
+            signers: Arc::clone(&self.process(hosted_id.0)?.signers),
             heights,
             is_open: channel.is_open,
             has_blocks_of_group: heights.stored > channel.era.founded_at.number + 1
                 && (channel.is_open || channel.takeover.is_none()),
             takeover_awaits: if channel.is_open { Vec::new() } else { channel.takeover_awaits.clone() },
-            has_moved: channel.has_moved || newest.era.group.id() != seat.1,
+            has_moved: channel.has_moved || newest.era.group.id() != hosted_id.1,
             has_heartbeats: true,
             is_starved: heights.stored < heights.cut,
             is_blocked: false,
@@ -149,10 +154,10 @@ impl World {
         })
     }
 
-    fn group_evidence(&self, seat @ (place, group): Seat) -> Option<Group> {
-        let (hosted, run) = (self.hosted(seat)?, self.run_of(seat)?);
+    fn group_evidence(&self, hosted_id @ (place, group): HostedId) -> Option<Group> {
+        let (hosted, run) = (self.hosted(hosted_id)?, self.run_of(hosted_id)?);
         let member = |other: &Place| {
-            let report = self.report_of(seat, *other).cloned();
+            let report = self.report_of(hosted_id, *other).cloned();
             Member { id: *other as u32 + 1, presence: report.map_or(Presence::Away(None), Presence::Reporting) }
         };
         let members = hosted.members.iter().zip(hosted.group.view().replicas());

@@ -10,9 +10,9 @@ use fabric_channel::Consenter;
 use fabric_proto::ChannelId;
 
 use super::chain::Ledger;
-use super::memory::Role;
-use super::node::{Disk, Node};
-use super::{Seat, World};
+use super::state::memory::Role;
+use super::state::node::{Disk, Node};
+use super::{HostedId, World};
 use crate::queue::Place;
 
 impl World {
@@ -44,12 +44,12 @@ impl World {
     /// Fetches the later blocks of the members that answer, and votes for the newest when it is time.
     pub(super) fn ask_to_go_on(
         &mut self,
-        seat @ (place, _): Seat,
+        hosted_id @ (place, _): HostedId,
         id: &ChannelId,
         others: &[Option<Ledger>],
     ) -> Option<()> {
         let node = &mut self.nodes[place];
-        let channel = node.process.as_mut()?.groups.get_mut(&seat.1)?.channels.get_mut(id)?;
+        let channel = node.process.as_mut()?.groups.get_mut(&hosted_id.1)?.channels.get_mut(id)?;
         let wait = channel.takeover.as_mut()?;
         if channel.is_open {
             channel.takeover = None;

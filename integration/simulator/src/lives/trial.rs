@@ -13,20 +13,20 @@ use fabric_proto::ChannelId;
 use mod_smart::settings::GroupSettings;
 
 use super::chain::{Block, Era};
-use super::faults::Deed;
-use super::{Seat, World};
+use super::state::faulty::Misconduct;
+use super::{HostedId, World};
 use crate::queue::Place;
 
 /// A member's part in a trial.
 struct Part {
-    seat: Seat,
+    hosted_id: HostedId,
     process: u64,
     witnessed: u64,
 }
 
 impl World {
-    pub(super) fn standing(&self, seat @ (place, group): Seat) -> Standing {
-        let (disk, replica) = (&self.nodes[place].disk, self.run_of(seat).map(|run| &run.replica));
+    pub(super) fn standing(&self, hosted_id @ (place, group): HostedId) -> Standing {
+        let (disk, replica) = (&self.nodes[place].disk, self.run_of(hosted_id).map(|run| &run.replica));
         // All settings here are plain ones, so the id is the plain id.
         if disk.fenced.contains(&group) {
             return Standing::FENCED;
@@ -35,7 +35,7 @@ impl World {
             has_begun: disk.notes.has_begun(group) || replica.is_some_and(|replica| replica.delivered().0 > 0),
             votes: replica.map_or(disk.groups.get(&group).is_some_and(|it| it.has_decided), |it| !it.is_silent()),
             holds_channel: false,
-            is_on_call: self.hosted(seat).is_some(),
+            is_on_call: self.hosted(hosted_id).is_some(),
         }
     }
 
@@ -56,8 +56,8 @@ impl World {
 
     /// Whether a member that lies says that all is well, or that nothing is.
     fn false_claim(&self, place: Place, group: &OrderingGroup) -> Option<bool> {
-        let boasts = self.would(place, Deed::Boast);
-        (group.view().f() > 0 && (boasts || self.would(place, Deed::Deny))).then_some(boasts)
+        let boasts = self.would(place, Misconduct::Boast);
+        (group.view().f() > 0 && (boasts || self.would(place, Misconduct::Deny))).then_some(boasts)
     }
 
     /// Refuses a new channel whose group has begun before, and has lost too many journals.
@@ -82,13 +82,13 @@ impl World {
         census.check_move(&current.config, next, self.date()).map_err(|refusal| refusal.to_string())?;
         let founders = census.may_be_new().then(|| trial::founders(&current.config, next));
         let mut begin = |place: Place| {
-            let (seat, process) = ((place, group.id()), self.kept_up(place, id).and(self.process(place))?.number);
+            let (hosted_id, process) = ((place, group.id()), self.kept_up(place, id).and(self.process(place))?.number);
             (!self.nodes[place].disk.fenced.contains(&group.plain_id())).then_some(())?;
             self.host(place, &group)?;
-            self.start_replica(seat, founders);
-            let run = self.run_mut(seat)?;
+            self.start_replica(hosted_id, founders);
+            let run = self.run_mut(hosted_id)?;
             run.trials += 1;
-            Some(Part { seat, process, witnessed: run.witnessed })
+            Some(Part { hosted_id, process, witnessed: run.witnessed })
         };
         let parts: Vec<Option<Part>> = group.consenters().iter().map(|it| begin(it.id as Place - 1)).collect();
         let claims = group.consenters().iter().map(|it| self.false_claim(it.id as Place - 1, &group));
@@ -105,24 +105,24 @@ impl World {
             trial::check_outcomes(group.view(), next, known, &outcomes, world.date()).is_ok()
         });
         for part in parts.iter().flatten() {
-            self.run_mut(part.seat).into_iter().for_each(|run| run.trials = run.trials.saturating_sub(1));
+            self.run_mut(part.hosted_id).into_iter().for_each(|run| run.trials = run.trials.saturating_sub(1));
         }
         trial::check_outcomes(group.view(), next, known, &outcomes, self.date()).map_err(|refusal| refusal.to_string())
     }
 
-    fn take_part(&mut self, &Part { seat, process, witnessed }: &Part, id: &ChannelId) -> Option<Outcome> {
-        self.process(seat.0).filter(|it| it.number == process)?;
-        let run = self.run_of(seat).filter(|run| !run.replica.is_silent())?;
+    fn take_part(&mut self, &Part { hosted_id, process, witnessed }: &Part, id: &ChannelId) -> Option<Outcome> {
+        self.process(hosted_id.0).filter(|it| it.number == process)?;
+        let run = self.run_of(hosted_id).filter(|run| !run.replica.is_silent())?;
         if run.witnessed == witnessed {
-            self.ask(seat, Bytes::new(), TRIAL_TIME / 4);
+            self.ask(hosted_id, Bytes::new(), TRIAL_TIME / 4);
             return None;
         }
-        if run.state.tip(id).is_some() && !self.hosted(seat)?.channels.contains_key(id) {
-            self.vote_on_closing(seat, id, true);
+        if run.state.tip(id).is_some() && !self.hosted(hosted_id)?.channels.contains_key(id) {
+            self.vote_on_closing(hosted_id, id, true);
             return None;
         }
         let base = run.state.rules.closings().base(id);
-        self.nodes[seat.0].disk.notes.add(Note::Base(seat.1, id.clone(), base));
+        self.nodes[hosted_id.0].disk.notes.add(Note::Base(hosted_id.1, id.clone(), base));
         Some(Outcome(Ok(())))
     }
 }

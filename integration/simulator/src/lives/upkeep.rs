@@ -14,19 +14,19 @@ use fabric_proto::metadata::{metadata_value, ordered_by, signatures_slot};
 use mod_smart::request::have_content;
 
 use super::chain::{Block, Ledger};
-use super::faults::Deed;
-use super::memory::Role;
-use super::{Happening, NODES, Seat, World};
+use super::state::faulty::Misconduct;
+use super::state::memory::Role;
+use super::{Happening, HostedId, NODES, World};
 use crate::queue::Place;
 
 impl World {
     pub(super) fn tick(&mut self, place: Place, number: u64) {
         self.queue.after(self.now, Duration::from_millis(250), Happening::Tick(place, number));
         let Some(process) = self.process(place) else { return };
-        let (roles, seats): (_, Vec<Seat>) =
+        let (roles, seats): (_, Vec<HostedId>) =
             (process.roles.clone(), process.groups.keys().map(|it| (place, *it)).collect());
-        seats.iter().for_each(|seat| _ = self.tend_group(*seat));
-        seats.iter().for_each(|seat| _ = self.report_to_members(*seat));
+        seats.iter().for_each(|hosted_id| _ = self.tend_group(*hosted_id));
+        seats.iter().for_each(|hosted_id| _ = self.report_to_members(*hosted_id));
         for (id, role) in roles {
             match role {
                 Role::Ordering { group, stint: Some(_), .. } => _ = self.tend_consenter((place, group), &id),
@@ -37,16 +37,16 @@ impl World {
             self.look_for_continuation(place, &id);
             self.judge(place, &id);
         }
-        let states = seats.into_iter().filter_map(|seat| self.group_state(seat)).collect();
+        let states = seats.into_iter().filter_map(|hosted_id| self.group_state(hosted_id)).collect();
         drop(self.tell(place, Input::Tick(Duration::from_nanos(self.now.0), states), None));
     }
 
-    pub(super) fn group_state(&self, seat: Seat) -> Option<GroupState> {
-        let run = self.run_of(seat)?;
+    pub(super) fn group_state(&self, hosted_id: HostedId) -> Option<GroupState> {
+        let run = self.run_of(hosted_id)?;
         let (requests, bytes) = run.replica.pending();
-        let roles = &self.process(seat.0)?.roles;
+        let roles = &self.process(hosted_id.0)?.roles;
         Some(GroupState {
-            id: seat.1,
+            id: hosted_id.1,
             delivered: run.replica.delivered(),
             links: run.links,
             is_busy: run.trials > 0 || run.backlog.iter().any(|it| !it.is_spooled || roles.contains_key(&it.channel)),
@@ -56,8 +56,8 @@ impl World {
         })
     }
 
-    fn tend_group(&mut self, seat @ (_, group): Seat) -> Option<()> {
-        let (state, hosted) = (self.state(seat)?, self.hosted(seat)?);
+    fn tend_group(&mut self, hosted_id @ (_, group): HostedId) -> Option<()> {
+        let (state, hosted) = (self.state(hosted_id)?, self.hosted(hosted_id)?);
         let closed = hosted.channels.iter().filter(|(id, _)| state.tip(id).is_none());
         let mut votes: Vec<Command> = closed.filter_map(|(_, channel)| channel.vote.clone()).collect();
         let members = hosted.members.clone();
@@ -65,37 +65,39 @@ impl World {
         if state.rules.level() < agreed && members.iter().all(|it| self.run_of((*it, group)).is_some()) {
             votes.push(Command::RaiseLevel { level: Level(state.rules.level().0 + 1), consents: Vec::new() });
         }
-        votes.into_iter().for_each(|vote| self.ask(seat, command::encode(&[vote]), Duration::from_secs(20)));
+        votes.into_iter().for_each(|vote| self.ask(hosted_id, command::encode(&[vote]), Duration::from_secs(20)));
         members.into_iter().for_each(|other| self.knock((other, group)));
         let now = self.now;
-        let run = self.run_mut(seat)?;
+        let run = self.run_mut(hosted_id)?;
         let delivered = run.replica.delivered();
         let waits = run.replica.is_silent() && std::mem::replace(&mut run.no_op_at, delivered) < delivered;
         if waits || run.replica.take_leader_test(now) {
-            self.ask(seat, Bytes::new(), Duration::ZERO);
+            self.ask(hosted_id, Bytes::new(), Duration::ZERO);
         }
-        self.ask_again(seat);
-        self.wake_dispatcher(seat);
-        if self.does(seat, Deed::Withhold) { None } else { self.pass_on(seat) }
+        self.ask_again(hosted_id);
+        self.wake_dispatcher(hosted_id);
+        if self.does(hosted_id, Misconduct::Withhold) { None } else { self.pass_on(hosted_id) }
     }
 
-    fn tend_consenter(&mut self, seat @ (place, group): Seat, id: &ChannelId) -> Option<()> {
-        let (state, channel) = (self.state(seat)?, self.hosted(seat)?.channels.get(id)?);
+    fn tend_consenter(&mut self, hosted_id @ (place, group): HostedId, id: &ChannelId) -> Option<()> {
+        let (state, channel) = (self.state(hosted_id)?, self.hosted(hosted_id)?.channels.get(id)?);
         let (era, is_open, has_moved) = (Rc::clone(&channel.era), channel.is_open, channel.has_moved);
         // Members give each other what they have of a channel that is in the group at both.
         let shared = |other| {
             self.run_of((other, group))
                 .and(self.hosted((other, group))?.channels.get(id))
-                .filter(|_| other == place || !self.does((other, group), Deed::Withhold))
+                .filter(|_| other == place || !self.does((other, group), Misconduct::Withhold))
                 .map(|_| self.ledger(other, id))
         };
         let mut others: [Option<Ledger>; NODES] = std::array::from_fn(shared);
-        self.ask_to_go_on(seat, id, &others);
+        self.ask_to_go_on(hosted_id, id, &others);
         let missing = state.tip(id).filter(|tip| is_open && !self.ledger(place, id).has(*tip));
         if let Some(newest) = missing.and_then(|tip| self.blocks.get(&tip.header_hash)).cloned() {
-            self.fetch(seat, &newest, &others);
+            self.fetch(hosted_id, &newest, &others);
         }
-        (0..NODES).filter(|it| *it != place && self.does((*it, group), Deed::Mislead)).for_each(|it| others[it] = None);
+        (0..NODES)
+            .filter(|it| *it != place && self.does((*it, group), Misconduct::Mislead))
+            .for_each(|it| others[it] = None);
         let mut ledger = self.ledger(place, id);
         let last = state.tip(id).filter(|_| is_open).map_or(0, |tip| tip.number);
         while let Some(block) = ledger.at(ledger.next).filter(|block| block.tip.number <= last).cloned()
@@ -134,13 +136,18 @@ impl World {
     }
 
     /// Fetches and signs the blocks up to this one, from the members that have it. An adversary answers first.
-    fn fetch(&mut self, seat @ (place, group): Seat, newest: &Rc<Block>, others: &[Option<Ledger>]) -> Option<()> {
+    fn fetch(
+        &mut self,
+        hosted_id @ (place, group): HostedId,
+        newest: &Rc<Block>,
+        others: &[Option<Ledger>],
+    ) -> Option<()> {
         let (id, now) = (newest.era.channel(), self.now);
-        let era = Rc::clone(&self.hosted(seat)?.channels.get(id)?.era);
+        let era = Rc::clone(&self.hosted(hosted_id)?.channels.get(id)?.era);
         let height = self.ledger(place, id).height();
         let holders = era.members().filter_map(|it| Some((it, others[it].as_ref().filter(|it| it.has(newest.tip))?)));
         let mut sources: Vec<_> =
-            holders.map(|(it, ledger)| (it, self.does((it, group), Deed::Mislead), ledger)).collect();
+            holders.map(|(it, ledger)| (it, self.does((it, group), Misconduct::Mislead), ledger)).collect();
         sources.sort_by_key(|(_, lies, _)| !lies);
         let (_, first_lies, first) = sources.iter().find(|(.., ledger)| ledger.first <= height)?;
         let mut votes = MetadataVotes::new(era.group.view().clone(), era.group.view().n() - 1);
@@ -155,7 +162,7 @@ impl World {
                 votes.value_to_sign(number, block.era.number)
             };
             let known = if is_certified { Some(block.value.clone()) } else { sources.iter().find_map(ask) };
-            let unclear_since = &mut self.hosted_mut(seat)?.channels.get_mut(id)?.unclear_since;
+            let unclear_since = &mut self.hosted_mut(hosted_id)?.channels.get_mut(id)?.unclear_since;
             if known.is_none() && now >= unclear_since.get_or_insert(now).after(Duration::from_secs(5)) {
                 votes.settle(number..number + 1);
             }

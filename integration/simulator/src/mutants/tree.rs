@@ -7,7 +7,7 @@ use std::sync::OnceLock;
 
 use anyhow::Context as _;
 
-use super::{Mutant, workspace};
+use super::mutant::Mutant;
 
 /// A copy of the tree. Only what differs is written, so that cargo builds only what changed.
 #[derive(Debug)]
@@ -78,4 +78,9 @@ fn read(folder: &Path, sources: &mut Sources) -> anyhow::Result<()> {
         }
     }
     Ok(())
+}
+
+/// The root of the source tree.
+pub(super) fn workspace() -> &'static Path {
+    Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).unwrap_or(Path::new("/"))
 }

@@ -1,16 +1,10 @@
 //! The state of a simulated node. Only its disks survive a restart.
 
 pub(crate) mod application;
-mod blocks;
-mod checkpoints;
+pub(crate) mod decision_budget;
 pub(crate) mod describe;
 pub(crate) mod disk;
-mod executor;
 pub(crate) mod ledger;
-pub(crate) mod lifecycle;
-pub(crate) mod perform;
-mod recovery;
-pub(crate) mod sending;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;

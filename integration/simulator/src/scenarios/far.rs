@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use mod_smart::{Limits, View};
 
-use super::Report;
 use super::place::{MINUTE, SECOND, live, saturated};
+use super::report::Report;
 use crate::network::Delays;
 use crate::plan::{GROUP, Host, Plan};
 
@@ -13,11 +13,11 @@ pub fn unconfigured(report: &mut Report) -> anyhow::Result<()> {
     let (measured, unmeasured) = (live(far(Some(2 * ONE_WAY))?)?, live(far(None)?)?);
     report.demand_sound(&measured);
     report.demand_sound(&unmeasured);
-    let Some((course, without)) = measured.course.as_ref().zip(unmeasured.course.as_ref()) else {
+    let Some((timeline, without)) = measured.timeline.as_ref().zip(unmeasured.timeline.as_ref()) else {
         anyhow::bail!("the course was not recorded")
     };
-    report.demand_calm(course, &measured);
-    let (rate, rate_without) = (course.rate(10 * SECOND, LIFE), without.rate(10 * SECOND, LIFE));
+    report.demand_calm(timeline, &measured);
+    let (rate, rate_without) = (timeline.rate(10 * SECOND, LIFE), without.rate(10 * SECOND, LIFE));
     report.figure("delivered", format!("{rate:.1} requests/s"));
     let changes = unmeasured.counts.regency_changes;
     report.figure("without round trips", format!("{rate_without:.1} requests/s, {changes} regency changes"));

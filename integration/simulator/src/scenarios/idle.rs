@@ -2,8 +2,8 @@
 
 use mod_smart::{ReplicaId, View, Voters};
 
-use super::Report;
 use super::place::{HOUR, live, wide_area};
+use super::report::Report;
 use crate::plan::{GROUP, Plan};
 
 pub fn flat(report: &mut Report) -> anyhow::Result<()> {
@@ -18,11 +18,11 @@ pub fn weighted(report: &mut Report) -> anyhow::Result<()> {
 fn idle(view: View, report: &mut Report) -> anyhow::Result<()> {
     let outcome = live(Plan { requests_max: REQUESTS, ..wide_area(view, HOUR) })?;
     report.demand_sound(&outcome);
-    let Some(course) = &outcome.course else { anyhow::bail!("the course was not recorded") };
+    let Some(timeline) = &outcome.timeline else { anyhow::bail!("the course was not recorded") };
     report.figure("virtual time", format!("{:.0} s", outcome.counts.time as f64 / 1e9));
     report.figure("requests acknowledged", outcome.counts.acknowledged);
     report.figure("decisions", outcome.counts.decisions);
-    report.demand_calm(course, &outcome);
+    report.demand_calm(timeline, &outcome);
     report.demand("the first requests were ordered", outcome.counts.acknowledged == REQUESTS);
     Ok(())
 }

@@ -9,12 +9,10 @@ mod far;
 mod idle;
 mod overload;
 mod place;
+mod report;
 mod slow_leader;
 
-use mod_smart::Regency;
-
-use super::Outcome;
-use super::counts::Course;
+pub use self::report::Report;
 
 /// A named measurement.
 #[derive(Clone, Copy, Debug)]
@@ -24,15 +22,6 @@ pub struct Scenario {
     /// One line on what it shows.
     pub about: &'static str,
     run: fn(&mut Report) -> anyhow::Result<()>,
-}
-
-/// The result of a scenario.
-#[derive(Clone, Debug, Default)]
-pub struct Report {
-    /// Names and values, in the order they were found.
-    pub figures: Vec<(String, String)>,
-    /// The expectations that were not met.
-    pub failures: Vec<String>,
 }
 
 impl Scenario {
@@ -52,48 +41,6 @@ impl Scenario {
         Ok(report)
     }
 }
-
-impl Report {
-    fn figure(&mut self, name: &str, value: impl ToString) {
-        self.figures.push((name.to_owned(), value.to_string()));
-    }
-
-    /// Fails if `holds` does not.
-    fn demand(&mut self, what: &str, holds: bool) {
-        if !holds {
-            self.failures.push(what.to_owned());
-        }
-    }
-
-    /// Every run must hold every property.
-    fn demand_sound(&mut self, outcome: &Outcome) {
-        if let Some(violation) = &outcome.violation {
-            self.failures.push(format!("{}: {}", violation.property, violation.what));
-        }
-    }
-
-    /// No correct replica ever asked for another leader.
-    fn demand_calm(&mut self, course: &Course, outcome: &Outcome) {
-        self.figure("regency changes", outcome.counts.regency_changes);
-        let asked = self.tell_asked(course);
-        self.demand("no regency change", outcome.counts.regency_changes == 0 && asked == 0);
-    }
-
-    /// Reports the requests for another leader with their reasons. Returns their number.
-    fn tell_asked(&mut self, course: &Course) -> usize {
-        let asked: Vec<_> = course.asked().collect();
-        let mut regencies: Vec<Regency> = asked.iter().map(|(regency, ..)| *regency).collect();
-        regencies.dedup();
-        for regency in regencies.into_iter().take(TOLD_MAX) {
-            let told = asked.iter().filter(|(of, ..)| *of == regency);
-            let told = told.map(|(_, id, at, reason)| format!("{id} after {:.1} s ({reason})", at.as_secs_f64()));
-            self.figure(&format!("asked for regency {regency}"), told.collect::<Vec<_>>().join(", "));
-        }
-        asked.len()
-    }
-}
-
-const TOLD_MAX: usize = 20;
 
 const ALL: &[Scenario] = &[
     Scenario { name: "idle", about: "an idle hour, n = 4", run: idle::flat },

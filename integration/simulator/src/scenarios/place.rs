@@ -8,8 +8,8 @@ use replica_host::journal::JournalOptions;
 
 use crate::Outcome;
 use crate::channel::genesis::Writers;
-use crate::clients::access::FrontendAccess;
 use crate::clocks::Clocks;
+use crate::frontend_access::FrontendAccess;
 use crate::network::Delays;
 use crate::plan::{Host, Plan, Rhythm};
 use crate::world::World;

@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use mod_smart::{Regency, ReplicaId, View};
 
-use super::Report;
 use super::place::{MINUTE, live, saturated};
+use super::report::Report;
 use crate::actors::Make;
 use crate::actors::leading::slow_leader;
-use crate::counts::Course;
+use crate::counts::Timeline;
 use crate::plan::{GROUP, Plan};
 
 pub fn under_the_timeout(report: &mut Report) -> anyhow::Result<()> {
@@ -34,17 +34,17 @@ pub fn under_raised_limits(report: &mut Report) -> anyhow::Result<()> {
 /// The first leaders are slow, are noticed, and from then on little is lost.
 fn noticed(n: usize, adversaries: u16, make: Make, report: &mut Report) -> anyhow::Result<()> {
     let fair = fair(n, report)?;
-    let Some(course) = slow(n, adversaries, make, LIVES, report)? else { return Ok(()) };
-    let before = course.rate(SLOW_FROM, course.entered(Regency(1)).unwrap_or(LIVES));
+    let Some(timeline) = slow(n, adversaries, make, LIVES, report)? else { return Ok(()) };
+    let before = timeline.rate(SLOW_FROM, timeline.entered(Regency(1)).unwrap_or(LIVES));
     report.figure("with the slow leader of regency 0", Share(before, fair));
-    report.tell_asked(&course);
-    let Some(noticed) = course.entered(Regency(u64::from(adversaries))) else {
+    report.tell_asked(&timeline);
+    let Some(noticed) = timeline.entered(Regency(u64::from(adversaries))) else {
         report.demand("the slow leaders were replaced", false);
         return Ok(());
     };
     report.figure("the last slow leader was replaced after", format!("{:.1} s", noticed.as_secs_f64()));
     report.demand("it took a minute and a half at most", noticed + AFTER < LIVES);
-    let after = course.rate(noticed, noticed + AFTER);
+    let after = timeline.rate(noticed, noticed + AFTER);
     report.figure("in the ten minutes from then on", Share(after, fair));
     report.demand("at most a quarter was lost once the slow leaders were noticed", after >= SHARE_KEPT * fair);
     Ok(())
@@ -53,11 +53,11 @@ fn noticed(n: usize, adversaries: u16, make: Make, report: &mut Report) -> anyho
 /// The first leader stays under every limit, and costs the group no more than a share for as long as it leads.
 fn unnoticed(make: Make, kept: f64, report: &mut Report) -> anyhow::Result<()> {
     let fair = fair(4, report)?;
-    let Some(course) = slow(4, 1, make, LIVES_UNNOTICED, report)? else { return Ok(()) };
-    report.tell_asked(&course);
-    let replaced = course.entered(Regency(1));
+    let Some(timeline) = slow(4, 1, make, LIVES_UNNOTICED, report)? else { return Ok(()) };
+    report.tell_asked(&timeline);
+    let replaced = timeline.entered(Regency(1));
     report.figure("replaced after", replaced.map_or("never".to_owned(), |at| format!("{:.1} s", at.as_secs_f64())));
-    let during = course.rate(MINUTE, LIVES_UNNOTICED);
+    let during = timeline.rate(MINUTE, LIVES_UNNOTICED);
     report.figure("in the five minutes after the first", Share(during, fair));
     report.demand(&format!("at least {:.0} % are kept", 100.0 * kept), during >= kept * fair);
     Ok(())
@@ -67,24 +67,24 @@ fn fair(n: usize, report: &mut Report) -> anyhow::Result<f64> {
     let outcome = live(saturated(View::flat(GROUP, n)?, FAIR))?;
     report.demand_sound(&outcome);
     report.demand("fair leaders are kept", outcome.counts.regency_changes == 0);
-    let Some(course) = outcome.course else { anyhow::bail!("the course was not recorded") };
-    let fair = course.rate(START, FAIR);
+    let Some(timeline) = outcome.timeline else { anyhow::bail!("the course was not recorded") };
+    let fair = timeline.rate(START, FAIR);
     report.figure("with a fair leader", format!("{fair:.2} requests/s"));
     Ok(fair)
 }
 
-/// The course of a group whose first leaders are slow; none if it was not as it must be.
+/// The timeline of a group whose first leaders are slow; none if it was not as it must be.
 fn slow(
     n: usize,
     adversaries: u16,
     make: Make,
     lives: Duration,
     report: &mut Report,
-) -> anyhow::Result<Option<Course>> {
+) -> anyhow::Result<Option<Timeline>> {
     let liars = (0..adversaries).map(|id| (ReplicaId(id), make)).collect();
     let outcome = live(Plan { liars, ..saturated(View::flat(GROUP, n)?, lives) })?;
     report.demand_sound(&outcome);
-    Ok(outcome.course)
+    Ok(outcome.timeline)
 }
 
 /// A throughput, and what part of the fair one it is.

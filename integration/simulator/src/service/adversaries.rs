@@ -3,7 +3,6 @@
 //! All adversaries tell the same lies, so that `f` of them agree.
 
 use bytes::Bytes;
-use fastrand::Rng;
 use mod_smart::{Manifest, ReplicaId, SessionId, Voters};
 use service_protocol::membership::Membership;
 use service_protocol::message::{Status, ToClient, ToMember};
@@ -13,37 +12,10 @@ use super::World;
 use super::happening::{Frame, Happening, Link, Run};
 use super::map::{self, Operation};
 use super::plan::{key_of, places};
-use crate::actor::{Actor, Hand, Outgoing};
-use crate::actors::Make;
-use crate::node::sending::may_adversary_send;
+use super::state::adversary::{Adversary, Deceit};
+use crate::actor::{Actor, ActorContext, Outgoing};
 use crate::queue::Place;
-
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Adversary {
-    pub actor: Make,
-    pub deceit: Deceit,
-    /// By how many microseconds the readings of its clock are wrong.
-    pub clock_error: i64,
-}
-
-/// How it treats those who ask.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Deceit {
-    /// It gives true statuses, and no result or state.
-    Withholding,
-    /// It gives true replies, so that calls finish early, answers reads from the past, and keeps the state to itself.
-    Stale,
-    /// Results, statuses, successors, ends of sessions, manifests and chunks are all invented.
-    Inventing,
-}
-
-impl Adversary {
-    pub fn draw(actors: &[Make], random: &mut Rng) -> Option<Self> {
-        let deceit = [Deceit::Withholding, Deceit::Stale, Deceit::Inventing][random.usize(..3)];
-        let clock_error = [0, 5_000_000, -5_000_000, i64::MAX, i64::MIN][random.usize(..5)];
-        Some(Self { actor: *random.choice(actors)?, deceit, clock_error })
-    }
-}
+use crate::world::node::sending::may_adversary_send;
 
 impl World {
     /// Answers at once, before any correct member can.
@@ -97,7 +69,7 @@ impl World {
     pub(super) fn with_actor<T>(
         &mut self,
         run: Run,
-        act: impl FnOnce(&mut dyn Actor, &mut Hand<'_>) -> T,
+        act: impl FnOnce(&mut dyn Actor, &mut ActorContext<'_>) -> T,
     ) -> Option<T> {
         let hosted = self.replicas.get_mut(&run)?;
         let (actor, view) = (hosted.actor.as_mut()?, hosted.membership.view());
@@ -105,7 +77,7 @@ impl World {
         let coalition: Voters =
             members.filter(|(_, place)| self.nodes[*place].adversary.is_some()).map(|it| it.0).collect();
         let (mut sent, mut tricks) = (Vec::new(), Vec::new());
-        let mut hand = Hand {
+        let mut context = ActorContext {
             now: self.now,
             me: hosted.me,
             view,
@@ -118,7 +90,7 @@ impl World {
             shown: &mut Vec::new(),
             tricks: &mut tricks,
         };
-        let result = act(&mut **actor, &mut hand);
+        let result = act(&mut **actor, &mut context);
         tricks.into_iter().for_each(|trick| self.counts.note(trick));
         for outgoing in sent {
             match outgoing {

@@ -13,16 +13,14 @@ use service_protocol::message::{Status, ToClient};
 use service_protocol::succession::{SURVEY_PAUSE, awaited, can_begin};
 
 use super::World;
-use super::adversaries::Adversary;
+use super::averages::CHANGES;
 use super::happening::Happening;
-use super::node::{Disks, Node};
 use super::plan::{NODES_MAX, key_of, places};
+use super::state::adversary::Adversary;
+use super::state::node::{Disks, Node};
 use crate::counts::WIDE;
 use crate::plan::is_weighted;
 use crate::queue::Place;
-
-/// The name of a count.
-pub(super) const CHANGES: &str = "changes of the members";
 
 /// How far correct clocks are apart, in microseconds.
 pub(super) const SKEW_MAX_US: u64 = 200_000;

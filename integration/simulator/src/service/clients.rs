@@ -13,35 +13,16 @@ use service_protocol::message::{ToClient, ToMember};
 use service_protocol::outcome::Failure;
 
 use super::World;
+use super::averages::{ORDERED, UNORDERED, WRITES};
 use super::happening::{Frame, Happening, Link};
-use super::map::{self, ABSENT, Access, Operation, Value};
-use super::plan::{NODES_MAX, key_of, place_of, places, signer};
+use super::map::{self, ABSENT, Access, Operation};
+use super::plan::{CLIENTS, NODES_MAX, key_of, place_of, places, signer};
+use super::state::user::User;
 use crate::clocks::TODAY_US;
 use crate::queue::Place;
 
-pub(super) const CLIENTS: usize = 3;
 pub(super) const KEYS: u64 = 3;
 const IN_FLIGHT_MAX: usize = 4;
-
-/// The names of counts.
-pub(super) const UNORDERED: &str = "unordered reads";
-pub(super) const ORDERED: &str = "ordered reads";
-pub(super) const WRITES: &str = "writes";
-
-/// A program that uses the map.
-pub(super) struct User {
-    pub client: Client,
-    link: Link,
-    /// Its operations that have no result yet, and when they began.
-    pub in_flight: BTreeMap<Ticket, (Operation, Time)>,
-    /// When the last read and the last write began that have finished.
-    pub finished: [Time; 2],
-    /// The last value that it saw under each key, for its swaps.
-    seen: BTreeMap<u64, Value>,
-    /// The nodes whose present connection with it carries only the replies that it asks for.
-    unsubscribed: BTreeSet<Place>,
-    wake_at: Time,
-}
 
 impl World {
     pub(super) fn new_user(&mut self, at: usize, membership: Membership) -> User {

@@ -7,15 +7,14 @@ use mod_smart::FaultModel;
 use service_protocol::membership::Membership;
 
 use super::World;
-use super::clients::CLIENTS;
 use super::happening::{Happening, Relief};
-use super::node::Disks;
-use super::plan::{NODES_MAX, place_of, places};
-use super::replica::Hosted;
+use super::plan::{CLIENTS, NODES_MAX, place_of, places};
+use super::state::node::Disks;
+use super::state::replica::Hosted;
 use crate::faults::FaultKind;
-use crate::faults::nemesis::{draw_wait, trouble};
 use crate::node::End;
 use crate::queue::Place;
+use crate::world::faults::nemesis::{draw_wait, trouble};
 
 impl World {
     /// Injects a fault, mostly at a member of the newest membership, and plans the next one.

@@ -10,7 +10,7 @@
 use mod_smart::certificate::VoteKind;
 use mod_smart::{Message, ReplicaId};
 
-use crate::actor::{Actor, Hand};
+use crate::actor::{Actor, ActorContext};
 
 #[derive(Debug)]
 enum Isolator {
@@ -30,11 +30,11 @@ impl Actor for Isolator {
         "isolator"
     }
 
-    fn on_send(&mut self, to: ReplicaId, message: Message, hand: &mut Hand<'_>) {
-        let correct: Vec<_> = hand.view.replicas().filter(|replica| !hand.coalition.contains(*replica)).collect();
+    fn on_send(&mut self, to: ReplicaId, message: Message, context: &mut ActorContext<'_>) {
+        let correct: Vec<_> = context.view.replicas().filter(|replica| !context.coalition.contains(*replica)).collect();
         let is_withheld = match (&self, &message) {
             (Self::Isolating, Message::Propose(_) | Message::Vote(_) | Message::Batch(..) | Message::Decisions(_)) => {
-                correct.iter().rev().take(hand.view.f()).any(|isolated| *isolated == to)
+                correct.iter().rev().take(context.view.f()).any(|isolated| *isolated == to)
             }
             (Self::Favouring, Message::Vote(signed)) if signed.vote.kind == VoteKind::Accept => {
                 correct.iter().skip(1).any(|other| *other == to)
@@ -42,9 +42,9 @@ impl Actor for Isolator {
             _ => false,
         };
         match message {
-            Message::Propose(_) if is_withheld => hand.tricks.push(WITHHELD),
+            Message::Propose(_) if is_withheld => context.tricks.push(WITHHELD),
             _ if is_withheld => {}
-            message => hand.send(to, message),
+            message => context.send(to, message),
         }
     }
 }

@@ -6,6 +6,7 @@
 //! `changes` of the members end after a while, `adversaries` do not, and then all clients and members must go on.
 
 mod adversaries;
+mod averages;
 mod changes;
 mod checks;
 mod clients;
@@ -19,6 +20,7 @@ mod plan;
 mod recovery;
 mod replica;
 pub mod scripts;
+mod state;
 mod supervisor;
 
 use std::collections::BTreeMap;
@@ -28,20 +30,22 @@ use fastrand::Rng;
 use mod_smart::Time;
 use service_protocol::membership::Membership;
 
-use self::checks::Checks;
-use self::clients::{CLIENTS, User};
+pub(crate) use self::averages::check_averages;
 use self::happening::{Frame, Happening, Run};
-use self::node::Node;
-use self::plan::{NODES_MAX, Plan};
-use self::replica::Hosted;
-use super::checkers::Violation;
-use super::counts::Counts;
-use super::keys::checksum;
-use super::network::Network;
-use super::queue::{Place, Queue};
-use super::trace::Trace;
-use super::world::panic_of;
-use super::{Options, Outcome};
+use self::plan::{CLIENTS, NODES_MAX, Plan};
+use self::state::checks::Checks;
+use self::state::node::Node;
+use self::state::replica::Hosted;
+use self::state::user::User;
+use crate::checkers::Violation;
+use crate::counts::Counts;
+use crate::keys::checksum;
+use crate::network::Network;
+use crate::outcome::Outcome;
+use crate::plan::Options;
+use crate::queue::{Place, Queue};
+use crate::trace::Trace;
+use crate::world::panic_of;
 
 struct World {
     plan: Plan,
@@ -78,22 +82,6 @@ pub(super) fn run(options: &Options) -> anyhow::Result<Outcome> {
     world.plan_change();
     world.pass(world.plan.safety);
     Ok(world.finish())
-}
-
-/// Checks that so many seeds did enough work for their histories to mean something.
-pub(super) fn check_averages(counts: &Counts, seeds: u64) -> Result<(), String> {
-    let count = |what| counts.service.get(what).copied().unwrap_or_default();
-    let least = [
-        (clients::UNORDERED, 50.0),
-        (clients::ORDERED, 5.0),
-        (clients::WRITES, 30.0),
-        (changes::CHANGES, 0.5),
-        (recovery::BEGUN_AS_NEW, 1.5),
-    ];
-    match least.into_iter().find(|(what, least)| (count(*what) as f64) < least * seeds as f64) {
-        Some((what, _)) => Err(format!("only {} {what} in {seeds} seeds", count(what))),
-        None => Ok(()),
-    }
 }
 
 impl World {
@@ -160,7 +148,7 @@ impl World {
         (self.counts.settling_max, self.counts.time) = (self.counts.settling, self.now.0);
         self.counts.events = self.trace.events();
         let (hash, story) = (self.trace.hash(), self.trace.into_lines().collect());
-        Outcome { counts: self.counts, violation: self.violation, hash, story, course: None }
+        Outcome { counts: self.counts, violation: self.violation, hash, story, timeline: None }
     }
 
     fn happen(&mut self, happening: Happening) {

@@ -151,3 +151,5 @@ const FAULTS: [FaultKind; 16] = [
     FaultKind::WipedDisk,
     FaultKind::FrontendRestart,
 ];
+
+pub(super) const CLIENTS: usize = 3;

@@ -14,12 +14,13 @@ use service_protocol::executor::Image;
 use service_protocol::membership::Membership;
 
 use super::World;
+use super::averages::BEGUN_AS_NEW;
 use super::happening::{Happening, Run};
-use super::node::Job;
 use super::plan::{key_of, limits, places};
-use super::replica::{Hosted, Work};
-use crate::node::lifecycle::interrupt_commit;
+use super::state::node::Job;
+use super::state::replica::{Hosted, Work};
 use crate::queue::Place;
+use crate::world::node::lifecycle::interrupt_commit;
 
 impl World {
     pub(super) fn begin_as_new(&mut self, place: Place, membership: &Membership) -> anyhow::Result<()> {
@@ -134,6 +135,3 @@ impl World {
 fn journal_options() -> JournalOptions {
     JournalOptions { segment_bytes: 16 << 10, ..JournalOptions::default() }
 }
-
-/// The name of a count.
-pub(super) const BEGUN_AS_NEW: &str = "replicas that knew that they were new";

@@ -1,96 +1,30 @@
 //! Hosts the replica of one membership on a node: events in, records to the disk, then the actions that waited.
 
-use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
-use mod_smart::allowance::Allowance;
-use mod_smart::checkpoint::Snapshot;
 use mod_smart::request::NO_REQUEST;
 use mod_smart::{
-    Action, Answer, Client, Decision, Event, InstanceId, Message, Misbehaviour, MisbehaviourKind, Recipients, Replica,
+    Action, Answer, Client, Decision, Event, InstanceId, Message, Misbehaviour, MisbehaviourKind, Recipients,
     ReplicaId, Request, RequestId, Sealed, SessionId, Time,
 };
-use replica_host::checkpoint::{CheckpointStore, SharedCheckpoint};
-use replica_host::journal::Journal;
-use replica_host::replica::actions::{Links, Peers, Unacknowledged, accepted_in, batches, name_open_sessions};
-use replica_host::replica::disk_thread::commit_queue::CommitQueue;
-use replica_host::replica::own_requests::OwnRequests;
-use service_protocol::checkpoints::dissent::{DivergenceTracker, Divergences};
+use replica_host::checkpoint::SharedCheckpoint;
+use replica_host::replica::actions::{Links, Peers, accepted_in, name_open_sessions};
 use service_protocol::command::{Reading, validate};
 use service_protocol::executor::Image;
 use service_protocol::identity::Caller;
-use service_protocol::membership::Membership;
 use service_protocol::message::ToClient;
 
 use super::World;
 use super::happening::{Frame, Happening, Run, Stored};
-use super::node::Job;
 use super::plan::{key_of, limits, place_of, signer};
-use crate::actor::{Actor, REQUESTS_SEEN_MAX};
+use super::state::node::Job;
+use super::state::replica::Hosted;
+use crate::actor::REQUESTS_SEEN_MAX;
 use crate::keys::{Key, Keys};
-use crate::node::Batch;
+use crate::node::decision_budget::decision_budget;
 use crate::node::describe::describe;
-use crate::node::perform::decision_budget;
 use crate::queue::Place;
-
-/// A running replica.
-pub(super) struct Hosted {
-    pub place: Place,
-    pub me: ReplicaId,
-    pub membership: Membership,
-    pub replica: Replica,
-    /// When it started: its clock begins there.
-    pub since: Time,
-    pub journal: Journal,
-    pub store: CheckpointStore,
-    pub own_requests: OwnRequests,
-    pub actor: Option<Box<dyn Actor>>,
-    pub dissent: DivergenceTracker,
-    pub work: Work,
-}
-
-/// What a replica's host keeps in memory, and begins without.
-#[derive(Default)]
-pub(super) struct Work {
-    pub events: VecDeque<Event>,
-    /// What waits for the disk, and what the disk works on.
-    waiting: CommitQueue<Vec<Action>>,
-    pub syncing: Vec<Batch>,
-    unacknowledged: Unacknowledged,
-    allowances: BTreeMap<ReplicaId, Allowance>,
-    is_saving: bool,
-    /// The state for the checkpoint that is due.
-    snapshot: Option<Snapshot>,
-    /// The highest instance in which it has sent an ACCEPT.
-    pub accepted: InstanceId,
-    /// When it last delivered.
-    pub progressed: Option<Time>,
-    pub divergences: Divergences,
-    wake_at: Option<Time>,
-    reading_due: Time,
-    retry_due: Time,
-    no_op_after: InstanceId,
-    /// The requests that an adversary has seen lately, and its rate window.
-    pub seen: Vec<Sealed<Request>>,
-    pub sent_lately: (Time, u32),
-}
-
-impl Hosted {
-    pub fn enqueue(&mut self, actions: Vec<Action>) {
-        batches(self.work.unacknowledged.defer(actions)).into_iter().for_each(|batch| self.work.waiting.push(batch));
-    }
-
-    /// Whether it votes, and would after a restart.
-    pub fn is_voting(&self) -> bool {
-        let mut records = self.work.waiting.iter().chain(&self.work.syncing).flat_map(|batch| &batch.records);
-        !self.replica.is_silent() && !records.any(|record| matches!(record, mod_smart::Record::Readmitted))
-    }
-
-    const fn clock(&self, now: Time) -> Time {
-        Time(now.0 - self.since.0)
-    }
-}
 
 struct Mesh<'a>(&'a mut World, Run, ReplicaId);
 
@@ -104,7 +38,7 @@ impl Links for Mesh<'_> {
         let Some(hosted) = world.replicas.get(run) else { return };
         let (peers, bytes) = (hosted.membership.view().replicas().filter(|it| peers.contains(*it)), message.encode());
         for peer in peers {
-            if world.with_actor(*run, |actor, hand| actor.on_send(peer, message.clone(), hand)).is_none() {
+            if world.with_actor(*run, |actor, context| actor.on_send(peer, message.clone(), context)).is_none() {
                 world.send_bytes(*run, peer, bytes.clone());
             }
         }
@@ -134,7 +68,7 @@ impl World {
         {
             return;
         }
-        if self.with_actor(run, |actor, hand| actor.on_receive(sender, message.value(), hand)) != Some(false) {
+        if self.with_actor(run, |actor, context| actor.on_receive(sender, message.value(), context)) != Some(false) {
             self.receive(run, Event::Message(message));
         }
     }
@@ -328,7 +262,7 @@ impl World {
 
     /// Orders the node's clock, and what a replica without a vote needs to get it back.
     pub(super) fn tick(&mut self, run: Run) {
-        self.with_actor(run, |actor, hand| actor.on_tick(hand));
+        self.with_actor(run, |actor, context| actor.on_tick(context));
         let Some(Hosted { place, me, membership, replica, own_requests, work, .. }) = self.replicas.get_mut(&run)
         else {
             return;

@@ -5,11 +5,12 @@ use std::time::Duration;
 use anyhow::{Context as _, bail, ensure};
 use fastrand::Rng;
 
-use super::adversaries::{Adversary, Deceit};
 use super::plan::{Plan, places};
+use super::state::adversary::{Adversary, Deceit};
 use super::{World, isolator};
 use crate::counts::Counts;
-use crate::{Options, Outcome};
+use crate::outcome::Outcome;
+use crate::plan::Options;
 
 /// What clients got done under an attack or in an accident, and how the world ended.
 #[derive(Debug)]

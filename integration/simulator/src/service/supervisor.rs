@@ -20,8 +20,8 @@ use service_protocol::supervisor::{Found, Founding, INQUIRY_INTERVAL, Step, Supe
 use super::World;
 use super::happening::{Frame, Happening, Link};
 use super::map::Map;
-use super::node::{Download, FOUNDING_INSTANCE, Job, Process, StoredFounding};
 use super::plan::key_of;
+use super::state::node::{Download, FOUNDING_INSTANCE, Job, Process, StoredFounding};
 use crate::node::disk::SimDisk;
 use crate::queue::Place;
 

@@ -3,7 +3,7 @@
 use replica_host::dictionary::{DEFINITION_BYTES_MAX, Packer, UnpackError, Unpacker};
 use replica_host::journal::Format;
 
-use super::HEAD_BYTES;
+use super::opening::HEAD_BYTES;
 use crate::fixtures::request;
 
 /// The format in which these payloads can all be read.

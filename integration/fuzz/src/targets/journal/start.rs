@@ -3,9 +3,10 @@
 use mod_smart::Record;
 use replica_host::disk::MemDisk;
 
-use super::{PRISTINE, contents, open, open_and_go_on, size};
+use super::opening::{contents, open, open_and_go_on};
+use super::pristine::PRISTINE;
 use crate::fixtures::GROUP;
-use crate::outcome::Outcome;
+use crate::outcome::{Outcome, size};
 use crate::sealed;
 use crate::target::{Heap, Seed, Target};
 

@@ -8,9 +8,8 @@ use prost::encoding::encode_varint;
 
 use super::scratch;
 use crate::fixtures::block;
-use crate::outcome::Outcome;
+use crate::outcome::{Outcome, size};
 use crate::target::{Heap, Seed, Target};
-use crate::targets::journal::size;
 
 pub const FABRIC_FILE: Target = Target {
     name: "fabric_block_file",

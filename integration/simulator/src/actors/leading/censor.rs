@@ -11,7 +11,7 @@ use mod_smart::certificate::Vote;
 use mod_smart::message::Propose;
 use mod_smart::{Client, Digest, Epoch, InstanceId, Message, ReplicaId, Request, Sealed};
 
-use crate::actor::{Actor, Hand};
+use crate::actor::{Actor, ActorContext};
 use crate::actors::tools::forge;
 
 #[derive(Debug, Default)]
@@ -33,30 +33,30 @@ impl Actor for Censor {
         "censor"
     }
 
-    fn on_send(&mut self, to: ReplicaId, message: Message, hand: &mut Hand<'_>) {
+    fn on_send(&mut self, to: ReplicaId, message: Message, context: &mut ActorContext<'_>) {
         match message {
-            Message::Propose(propose) => self.propose(to, propose, hand),
-            Message::Vote(signed) if forge::is_own_vote(&signed, hand) => {
+            Message::Propose(propose) => self.propose(to, propose, context),
+            Message::Vote(signed) if forge::is_own_vote(&signed, context) => {
                 let Vote { instance, epoch, digest, .. } = signed.vote;
                 let really = self.proposed.get(&(instance, epoch)).map(|batch| Digest::of_batch(batch));
-                hand.send(to, forge::vote(Vote { digest: really.unwrap_or(digest), ..signed.vote }, hand));
+                context.send(to, forge::vote(Vote { digest: really.unwrap_or(digest), ..signed.vote }, context));
             }
             // It does not serve the censored bodies either.
             Message::Bodies(requests) => {
                 let kept = requests.into_iter().filter(|request| Some(request.value().id.client) != self.victim);
-                hand.send(to, Message::Bodies(kept.collect()));
+                context.send(to, Message::Bodies(kept.collect()));
             }
-            message => hand.send(to, message),
+            message => context.send(to, message),
         }
     }
 }
 
 impl Censor {
-    fn propose(&mut self, to: ReplicaId, propose: Propose, hand: &mut Hand<'_>) {
+    fn propose(&mut self, to: ReplicaId, propose: Propose, context: &mut ActorContext<'_>) {
         let is_frontend = |request: &&Sealed<Request>| matches!(request.value().id.client, Client::Frontend(_));
-        let first = hand.requests.iter().find(is_frontend).map(|request| request.value().id.client);
+        let first = context.requests.iter().find(is_frontend).map(|request| request.value().id.client);
         self.victim = self.victim.or(first);
-        let of_victim = hand.requests.iter().filter(|request| Some(request.value().id.client) == self.victim);
+        let of_victim = context.requests.iter().filter(|request| Some(request.value().id.client) == self.victim);
         let left_out: BTreeSet<Digest> = of_victim.map(Sealed::<Request>::digest).collect();
         let at = (propose.instance, propose.epoch);
         let passed = || propose.requests.iter().copied().filter(|digest| !left_out.contains(digest)).collect();
@@ -65,7 +65,7 @@ impl Censor {
             self.proposed.pop_first();
         }
         if !requests.is_empty() {
-            hand.send(to, Message::Propose(Propose { requests, ..propose }));
+            context.send(to, Message::Propose(Propose { requests, ..propose }));
         }
     }
 }

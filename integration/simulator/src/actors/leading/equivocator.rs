@@ -14,7 +14,7 @@ use mod_smart::certificate::{Vote, VoteKind};
 use mod_smart::message::Propose;
 use mod_smart::{Digest, Epoch, InstanceId, Message, ReplicaId};
 
-use crate::actor::{Actor, Hand};
+use crate::actor::{Actor, ActorContext};
 use crate::actors::tools::forge;
 use crate::actors::tools::sides::{Side, other_batch, side};
 
@@ -43,18 +43,18 @@ impl Actor for Equivocator {
         "equivocator"
     }
 
-    fn on_send(&mut self, to: ReplicaId, message: Message, hand: &mut Hand<'_>) {
+    fn on_send(&mut self, to: ReplicaId, message: Message, context: &mut ActorContext<'_>) {
         match message {
-            Message::Propose(propose) => self.propose(to, propose, hand),
-            Message::Vote(signed) if forge::is_own_vote(&signed, hand) => self.vote(to, signed.vote, hand),
-            message => hand.send(to, message),
+            Message::Propose(propose) => self.propose(to, propose, context),
+            Message::Vote(signed) if forge::is_own_vote(&signed, context) => self.vote(to, signed.vote, context),
+            message => context.send(to, message),
         }
     }
 
     /// A leader of the coalition sends both batches; the honest replica gets only the first.
-    fn on_receive(&mut self, from: ReplicaId, message: &Message, hand: &mut Hand<'_>) -> bool {
+    fn on_receive(&mut self, from: ReplicaId, message: &Message, context: &mut ActorContext<'_>) -> bool {
         let Message::Propose(propose) = message else { return true };
-        if !hand.coalition.contains(from) {
+        if !context.coalition.contains(from) {
             return true;
         }
         let at = (propose.instance, propose.epoch);
@@ -72,31 +72,31 @@ impl Actor for Equivocator {
 
 impl Equivocator {
     /// Proposes the batch of this replica's side. Other adversaries get both.
-    pub(crate) fn propose(&mut self, to: ReplicaId, propose: Propose, hand: &mut Hand<'_>) {
+    pub(crate) fn propose(&mut self, to: ReplicaId, propose: Propose, context: &mut ActorContext<'_>) {
         let at = (propose.instance, propose.epoch);
         self.remember(at, propose.requests.clone());
         let Some(story) = self.stories.get_mut(&at) else { return };
-        let back = story.back.get_or_insert_with(|| other_batch(&propose.requests, hand)).clone();
+        let back = story.back.get_or_insert_with(|| other_batch(&propose.requests, context)).clone();
         let other = Message::Propose(Propose { requests: back, ..propose });
-        if hand.coalition.contains(to) {
-            hand.send(to, Message::Propose(propose));
-            hand.send(to, other);
+        if context.coalition.contains(to) {
+            context.send(to, Message::Propose(propose));
+            context.send(to, other);
         } else if side(at.0, at.1, to) == Side::Front {
-            hand.send(to, Message::Propose(propose));
+            context.send(to, Message::Propose(propose));
         } else {
-            hand.send(to, other);
+            context.send(to, other);
         }
     }
 
     /// Sends WRITE and a premature ACCEPT for the batch of this replica's side.
-    pub(crate) fn vote(&self, to: ReplicaId, vote: Vote, hand: &mut Hand<'_>) {
+    pub(crate) fn vote(&self, to: ReplicaId, vote: Vote, context: &mut ActorContext<'_>) {
         let story = self.stories.get(&(vote.instance, vote.epoch));
         let back = story.and_then(|story| story.back.as_ref()).map(|batch| Digest::of_batch(batch));
         let told = back.filter(|_| side(vote.instance, vote.epoch, to) == Side::Back);
         let vote = Vote { digest: told.unwrap_or(vote.digest), ..vote };
-        hand.send(to, forge::vote(vote, hand));
+        context.send(to, forge::vote(vote, context));
         if vote.kind == VoteKind::Write && told.is_some() {
-            hand.send(to, forge::vote(Vote { kind: VoteKind::Accept, ..vote }, hand));
+            context.send(to, forge::vote(Vote { kind: VoteKind::Accept, ..vote }, context));
         }
     }
 

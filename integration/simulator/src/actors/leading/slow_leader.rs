@@ -14,7 +14,7 @@ use std::time::Duration;
 use mod_smart::certificate::VoteKind;
 use mod_smart::{InstanceId, Limits, Message, ReplicaId, Time, Voters};
 
-use crate::actor::{Actor, Hand};
+use crate::actor::{Actor, ActorContext};
 
 #[derive(Debug)]
 struct SlowLeader {
@@ -33,11 +33,11 @@ impl Actor for SlowLeader {
         "slow-leader"
     }
 
-    fn on_send(&mut self, to: ReplicaId, message: Message, hand: &mut Hand<'_>) {
+    fn on_send(&mut self, to: ReplicaId, message: Message, context: &mut ActorContext<'_>) {
         match message {
-            Message::Propose(_) => hand.send_later(self.delay, to, message),
-            Message::Sync(_) if self.holds_sync => hand.send_later(self.delay, to, message),
-            message => hand.send(to, message),
+            Message::Propose(_) => context.send_later(self.delay, to, message),
+            Message::Sync(_) if self.holds_sync => context.send_later(self.delay, to, message),
+            message => context.send(to, message),
         }
     }
 }
@@ -87,12 +87,12 @@ impl Calculating {
     }
 
     /// What honest replicas agree on at least: adversaries report as much as they can.
-    fn agreed(&self, hand: &Hand<'_>) -> Option<Duration> {
-        let honest = self.reports.iter().filter(|(id, _)| !hand.coalition.contains(**id));
+    fn agreed(&self, context: &ActorContext<'_>) -> Option<Duration> {
+        let honest = self.reports.iter().filter(|(id, _)| !context.coalition.contains(**id));
         let mut reports: Vec<(Duration, ReplicaId)> = honest.map(|(id, time)| (*time, *id)).collect();
         reports.sort_unstable();
         let mut heard = Voters::NONE;
-        let agreed = reports.into_iter().find(|(_, id)| heard.insert(*id) && hand.view.is_any_correct(heard));
+        let agreed = reports.into_iter().find(|(_, id)| heard.insert(*id) && context.view.is_any_correct(heard));
         agreed.map(|(time, _)| time).filter(|time| !time.is_zero())
     }
 
@@ -109,24 +109,24 @@ impl Calculating {
     }
 
     /// The honest replica could propose this now: how long to put it off.
-    fn put_off(&mut self, instance: InstanceId, hand: &Hand<'_>) -> Duration {
+    fn put_off(&mut self, instance: InstanceId, context: &ActorContext<'_>) -> Duration {
         let (newest, since, put_off) = self.newest;
         if instance <= newest {
             return put_off;
         }
-        let taken = Duration::from_nanos(hand.now.0 - since.0).saturating_sub(put_off);
+        let taken = Duration::from_nanos(context.now.0 - since.0).saturating_sub(put_off);
         if instance == newest.next() && newest.0 > 0 {
             self.fair = if self.fair.is_zero() { taken } else { (self.fair * 7 + taken) / 8 };
         }
-        let aimed_at = self.agreed(hand).map_or(Duration::ZERO, |time| self.aimed_at(time));
-        self.newest = (instance, hand.now, aimed_at.saturating_sub(self.fair));
+        let aimed_at = self.agreed(context).map_or(Duration::ZERO, |time| self.aimed_at(time));
+        self.newest = (instance, context.now, aimed_at.saturating_sub(self.fair));
         self.newest.2
     }
 
     /// The replica that is kept waiting to raise the limits. One is enough if the adversaries withhold their own
     /// ACCEPT.
-    fn is_kept_waiting(to: ReplicaId, hand: &Hand<'_>) -> bool {
-        hand.view.replicas().filter(|id| !hand.coalition.contains(*id)).last() == Some(to)
+    fn is_kept_waiting(to: ReplicaId, context: &ActorContext<'_>) -> bool {
+        context.view.replicas().filter(|id| !context.coalition.contains(*id)).last() == Some(to)
     }
 }
 
@@ -139,31 +139,31 @@ impl Actor for Calculating {
         }
     }
 
-    fn on_receive(&mut self, from: ReplicaId, message: &Message, _: &mut Hand<'_>) -> bool {
+    fn on_receive(&mut self, from: ReplicaId, message: &Message, _: &mut ActorContext<'_>) -> bool {
         if let Message::Status(status) = message {
             self.reports.insert(from, Duration::from_nanos(status.accept_time));
         }
         true
     }
 
-    fn on_send(&mut self, to: ReplicaId, message: Message, hand: &mut Hand<'_>) {
-        let (is_raising, is_waiting) = (self.aim == Aim::Measure, Self::is_kept_waiting(to, hand));
+    fn on_send(&mut self, to: ReplicaId, message: Message, context: &mut ActorContext<'_>) {
+        let (is_raising, is_waiting) = (self.aim == Aim::Measure, Self::is_kept_waiting(to, context));
         match message {
             Message::Propose(propose) => {
-                let put_off = self.put_off(propose.instance, hand);
+                let put_off = self.put_off(propose.instance, context);
                 let delay = if is_raising && !is_waiting { Duration::ZERO } else { put_off };
-                hand.send_later(delay, to, Message::Propose(propose));
+                context.send_later(delay, to, Message::Propose(propose));
             }
             Message::Vote(vote) if is_raising && (is_waiting || vote.vote.kind == VoteKind::Accept) => {
-                hand.send_later(self.newest.2, to, Message::Vote(vote));
+                context.send_later(self.newest.2, to, Message::Vote(vote));
             }
             // It has the decision that the others wait for.
             Message::Decisions(_) if is_raising => {}
             Message::Status(mut status) => {
                 status.accept_time = u64::MAX;
-                hand.send(to, Message::Status(status));
+                context.send(to, Message::Status(status));
             }
-            message => hand.send(to, message),
+            message => context.send(to, message),
         }
     }
 }

@@ -17,7 +17,7 @@ use mod_smart::{
     Client, Digest, Epoch, InstanceId, Message, ReplicaId, Request, RequestId, Sealed, Sequence, SessionId,
 };
 
-use crate::actor::{Actor, Hand};
+use crate::actor::{Actor, ActorContext};
 use crate::actors::tools::forge;
 use crate::channel::contraband::Contraband;
 
@@ -44,26 +44,26 @@ impl Actor for Smuggler {
         "smuggler"
     }
 
-    fn on_send(&mut self, to: ReplicaId, message: Message, hand: &mut Hand<'_>) {
+    fn on_send(&mut self, to: ReplicaId, message: Message, context: &mut ActorContext<'_>) {
         match message {
             Message::Propose(propose) => {
-                let requests = self.batch(&propose, hand);
-                hand.send(to, Message::Propose(Propose { requests, ..propose }));
+                let requests = self.batch(&propose, context);
+                context.send(to, Message::Propose(Propose { requests, ..propose }));
             }
-            Message::Vote(signed) if forge::is_own_vote(&signed, hand) => {
+            Message::Vote(signed) if forge::is_own_vote(&signed, context) => {
                 let Vote { instance, epoch, digest, .. } = signed.vote;
                 let really = self.proposed.get(&(instance, epoch)).map_or(digest, |batch| Digest::of_batch(batch));
-                self.push_through(to, Vote { digest: really, ..signed.vote }, hand);
+                self.push_through(to, Vote { digest: really, ..signed.vote }, context);
             }
-            message => hand.send(to, message),
+            message => context.send(to, message),
         }
     }
 
-    fn on_receive(&mut self, from: ReplicaId, message: &Message, hand: &mut Hand<'_>) -> bool {
+    fn on_receive(&mut self, from: ReplicaId, message: &Message, context: &mut ActorContext<'_>) -> bool {
         if let Message::FetchBodies(wanted) = message {
             let bodies: Vec<_> = wanted.iter().filter_map(|digest| self.bodies.get(digest).cloned()).collect();
             if !bodies.is_empty() {
-                hand.send(from, Message::Bodies(bodies));
+                context.send(from, Message::Bodies(bodies));
             }
         }
         true
@@ -72,18 +72,18 @@ impl Actor for Smuggler {
 
 impl Smuggler {
     /// What is really proposed: the same to all.
-    fn batch(&mut self, propose: &Propose, hand: &mut Hand<'_>) -> Vec<Digest> {
+    fn batch(&mut self, propose: &Propose, context: &mut ActorContext<'_>) -> Vec<Digest> {
         let at = (propose.instance, propose.epoch);
         if let Some(batch) = self.proposed.get(&at) {
             return batch.clone();
         }
-        if self.made == MADE_MAX || propose.requests.is_empty() || hand.random.bool() {
+        if self.made == MADE_MAX || propose.requests.is_empty() || context.random.bool() {
             return propose.requests.clone();
         }
-        let Some(body) = self.load(hand) else { return propose.requests.clone() };
+        let Some(body) = self.load(context) else { return propose.requests.clone() };
         let digest = body.digest();
-        for to in hand.others() {
-            hand.send(to, Message::Bodies(vec![body.clone()]));
+        for to in context.others() {
+            context.send(to, Message::Bodies(vec![body.clone()]));
         }
         self.bodies.insert(digest, body);
         let mut batch = propose.requests.clone();
@@ -93,30 +93,30 @@ impl Smuggler {
     }
 
     /// The next thing to be smuggled, as a request of this adversary.
-    fn load(&mut self, hand: &mut Hand<'_>) -> Option<Sealed<Request>> {
+    fn load(&mut self, context: &mut ActorContext<'_>) -> Option<Sealed<Request>> {
         let kind = Contraband::ALL[self.kind % Contraband::ALL.len()];
         self.kind += 1;
         self.made += 1;
-        let number = (1 << 50) + hand.random.u64(..1 << 40);
-        let body = kind.body(hand.configurations, number)?;
-        hand.tricks.push(kind.name());
+        let number = (1 << 50) + context.random.u64(..1 << 40);
+        let body = kind.body(context.configurations, number)?;
+        context.tricks.push(kind.name());
         // A session above those of the honest replica inside, and not so far that it would be refused for its number.
-        let (session, sequence) = (SessionId(SESSION_LEAP_MAX + u64::from(hand.me.0)), Sequence(self.made));
-        let id = RequestId { client: Client::Replica(hand.me), session, sequence };
-        Some(Request { id, body }.seal(hand.group, &hand.key()))
+        let (session, sequence) = (SessionId(SESSION_LEAP_MAX + u64::from(context.me.0)), Sequence(self.made));
+        let id = RequestId { client: Client::Replica(context.me), session, sequence };
+        Some(Request { id, body }.seal(context.group, &context.key()))
     }
 
     /// The votes of all adversaries.
-    fn push_through(&self, to: ReplicaId, vote: Vote, hand: &mut Hand<'_>) {
+    fn push_through(&self, to: ReplicaId, vote: Vote, context: &mut ActorContext<'_>) {
         let is_ours = self.proposed.contains_key(&(vote.instance, vote.epoch)) && vote.kind == VoteKind::Write;
-        let votes = if is_ours { forge::votes_of_coalition(vote, hand) } else { Default::default() };
+        let votes = if is_ours { forge::votes_of_coalition(vote, context) } else { Default::default() };
         for (voter, signature) in votes {
-            if voter == hand.me {
+            if voter == context.me {
                 continue;
             }
-            hand.send(to, Message::Vote(SignedVote { vote, voter, signature }));
+            context.send(to, Message::Vote(SignedVote { vote, voter, signature }));
         }
-        let own = forge::vote(vote, hand);
-        hand.send(to, own);
+        let own = forge::vote(vote, context);
+        context.send(to, own);
     }
 }

@@ -12,7 +12,7 @@ use mod_smart::certificate::Vote;
 use mod_smart::{Epoch, Evidence, InstanceId, Message, ReplicaId, StopData};
 
 use super::equivocator::Equivocator;
-use crate::actor::{Actor, Hand};
+use crate::actor::{Actor, ActorContext};
 use crate::actors::tools::forge;
 use crate::actors::tools::memory::Memory;
 use crate::actors::tools::sides::{Side, side};
@@ -36,29 +36,29 @@ impl Actor for Twin {
         "twin"
     }
 
-    fn on_send(&mut self, to: ReplicaId, message: Message, hand: &mut Hand<'_>) {
+    fn on_send(&mut self, to: ReplicaId, message: Message, context: &mut ActorContext<'_>) {
         self.memory.receive(&message);
-        if self.face(to) == Side::Front || to == hand.me {
-            return hand.send(to, message);
+        if self.face(to) == Side::Front || to == context.me {
+            return context.send(to, message);
         }
         match message {
-            Message::Propose(propose) => self.proposer.propose(to, propose, hand),
+            Message::Propose(propose) => self.proposer.propose(to, propose, context),
             // The second twin votes only in reply to a vote.
-            Message::Vote(signed) if forge::is_own_vote(&signed, hand) => {}
+            Message::Vote(signed) if forge::is_own_vote(&signed, context) => {}
             Message::StopData(signed) => {
                 let nothing = StopData { delivered: Evidence::Start, claims: Vec::new(), ..signed.data };
-                hand.send(to, Message::StopData(nothing.sign(hand.group, hand.me, &hand.key())));
+                context.send(to, Message::StopData(nothing.sign(context.group, context.me, &context.key())));
             }
-            message => hand.send(to, message),
+            message => context.send(to, message),
         }
     }
 
-    fn on_receive(&mut self, from: ReplicaId, message: &Message, hand: &mut Hand<'_>) -> bool {
+    fn on_receive(&mut self, from: ReplicaId, message: &Message, context: &mut ActorContext<'_>) -> bool {
         self.memory.receive(message);
         let Message::Vote(signed) = message else { return true };
         // Other adversaries echo, too: what an honest replica says first is said again, once.
-        if self.face(from) == Side::Back && !hand.coalition.contains(from) && self.echoed.insert(signed.vote) {
-            self.echo(signed.vote, hand);
+        if self.face(from) == Side::Back && !context.coalition.contains(from) && self.echoed.insert(signed.vote) {
+            self.echo(signed.vote, context);
         }
         while self.echoed.len() > ECHOED_MAX {
             self.echoed.pop_first();
@@ -74,10 +74,10 @@ impl Twin {
     }
 
     /// Repeats the vote of a replica of the second half to all of that half.
-    fn echo(&self, vote: Vote, hand: &mut Hand<'_>) {
-        for to in hand.others() {
+    fn echo(&self, vote: Vote, context: &mut ActorContext<'_>) {
+        for to in context.others() {
             if self.face(to) == Side::Back {
-                hand.send(to, forge::vote(vote, hand));
+                context.send(to, forge::vote(vote, context));
             }
         }
     }

@@ -13,7 +13,7 @@ use mod_smart::{
     Client, Digest, Epoch, InstanceId, Message, ReplicaId, Request, RequestId, Sealed, Sequence, SessionId,
 };
 
-use crate::actor::{Actor, Hand};
+use crate::actor::{Actor, ActorContext};
 
 #[derive(Debug, Default)]
 struct Withholder {
@@ -36,22 +36,22 @@ impl Actor for Withholder {
         "withholder"
     }
 
-    fn on_send(&mut self, to: ReplicaId, message: Message, hand: &mut Hand<'_>) {
+    fn on_send(&mut self, to: ReplicaId, message: Message, context: &mut ActorContext<'_>) {
         match message {
-            Message::Propose(propose) if propose.instance.0 % 4 != 0 => self.propose(to, propose, hand),
+            Message::Propose(propose) if propose.instance.0 % 4 != 0 => self.propose(to, propose, context),
             Message::Bodies(_) | Message::Batch(..) => {}
-            message => hand.send(to, message),
+            message => context.send(to, message),
         }
     }
 }
 
 impl Withholder {
     /// The batch with one request more, which only a few replicas will ever see.
-    fn propose(&mut self, to: ReplicaId, mut propose: Propose, hand: &mut Hand<'_>) {
+    fn propose(&mut self, to: ReplicaId, mut propose: Propose, context: &mut ActorContext<'_>) {
         let at = (propose.instance, propose.epoch);
         if !self.own.contains_key(&at) {
             self.sequence += 1;
-            let request = own_request(self.sequence, hand);
+            let request = own_request(self.sequence, context);
             self.own.insert(at, request);
             if self.own.len() > OWN_MAX {
                 self.own.pop_first();
@@ -59,20 +59,20 @@ impl Withholder {
         }
         let Some(secret) = self.own.get(&at) else { return };
         let digest: Digest = secret.digest();
-        if hand.others().iter().take(self.gives_to).any(|friend| *friend == to) {
-            hand.send(to, Message::Bodies(vec![secret.clone()]));
+        if context.others().iter().take(self.gives_to).any(|friend| *friend == to) {
+            context.send(to, Message::Bodies(vec![secret.clone()]));
         }
         propose.requests.push(digest);
-        hand.send(to, Message::Propose(propose));
+        context.send(to, Message::Propose(propose));
     }
 }
 
 /// A request that asks for nothing: its body is an empty list of commands.
-fn own_request(sequence: u64, hand: &Hand<'_>) -> Sealed<Request> {
+fn own_request(sequence: u64, context: &ActorContext<'_>) -> Sealed<Request> {
     let id = RequestId {
-        client: Client::Replica(hand.me),
+        client: Client::Replica(context.me),
         session: SessionId(SESSION_LEAP_MAX - 1),
         sequence: Sequence(sequence),
     };
-    Request { id, body: bytes::Bytes::new() }.seal(hand.group, &hand.key())
+    Request { id, body: bytes::Bytes::new() }.seal(context.group, &context.key())
 }

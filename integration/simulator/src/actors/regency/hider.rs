@@ -14,7 +14,7 @@
 use mod_smart::synchronization::SignedStopData;
 use mod_smart::{Epoch, Evidence, InstanceId, Message, Regency, ReplicaId, StopData, Sync, Voters};
 
-use crate::actor::{Actor, Hand};
+use crate::actor::{Actor, ActorContext};
 use crate::actors::leading::equivocator::Equivocator;
 use crate::actors::tools::forge;
 use crate::actors::tools::memory::Memory;
@@ -38,23 +38,23 @@ impl Actor for Hider {
         "hider"
     }
 
-    fn on_send(&mut self, to: ReplicaId, message: Message, hand: &mut Hand<'_>) {
+    fn on_send(&mut self, to: ReplicaId, message: Message, context: &mut ActorContext<'_>) {
         self.memory.receive(&message);
         match message {
             Message::StopData(signed) => {
-                let hidden = hide(signed.data.regency, hand.me, hand).unwrap_or(signed);
-                hand.send(to, Message::StopData(hidden));
+                let hidden = hide(signed.data.regency, context.me, context).unwrap_or(signed);
+                context.send(to, Message::StopData(hidden));
             }
-            Message::Sync(sync) => self.show(to, sync, hand),
-            Message::Propose(propose) if self.is_two_faced => self.proposer.propose(to, propose, hand),
-            Message::Vote(signed) if self.is_two_faced && forge::is_own_vote(&signed, hand) => {
-                self.proposer.vote(to, signed.vote, hand);
+            Message::Sync(sync) => self.show(to, sync, context),
+            Message::Propose(propose) if self.is_two_faced => self.proposer.propose(to, propose, context),
+            Message::Vote(signed) if self.is_two_faced && forge::is_own_vote(&signed, context) => {
+                self.proposer.vote(to, signed.vote, context);
             }
-            message => hand.send(to, message),
+            message => context.send(to, message),
         }
     }
 
-    fn on_receive(&mut self, _from: ReplicaId, message: &Message, _hand: &mut Hand<'_>) -> bool {
+    fn on_receive(&mut self, _from: ReplicaId, message: &Message, _hand: &mut ActorContext<'_>) -> bool {
         self.memory.receive(message);
         true
     }
@@ -62,30 +62,30 @@ impl Actor for Hider {
 
 impl Hider {
     /// Shows the SYNC that knows least instead of the one that was put together honestly.
-    fn show(&self, to: ReplicaId, sync: Sync, hand: &mut Hand<'_>) {
+    fn show(&self, to: ReplicaId, sync: Sync, context: &mut ActorContext<'_>) {
         let is_front = side(InstanceId(0), Epoch(sync.regency.0), to) == Side::Front;
         if self.is_two_faced && is_front {
-            return hand.send(to, Message::Sync(sync));
+            return context.send(to, Message::Sync(sync));
         }
         let mut known: Vec<SignedStopData> =
-            hand.coalition.iter().filter_map(|adversary| hide(sync.regency, adversary, hand)).collect();
+            context.coalition.iter().filter_map(|adversary| hide(sync.regency, adversary, context)).collect();
         known.extend(self.memory.collects_of(sync.regency).cloned());
         known.extend(sync.collects.iter().cloned());
         known.sort_by_key(|collect| (collect.data.delivered.instance(), collect.data.claims.len()));
         let mut heard = Voters::NONE;
         let mut collects = Vec::new();
         for collect in known {
-            if !hand.view.is_all_correct(heard) && heard.insert(collect.sender) {
+            if !context.view.is_all_correct(heard) && heard.insert(collect.sender) {
                 collects.push(collect);
             }
         }
         collects.sort_by_key(|collect| collect.sender);
-        hand.send(to, Message::Sync(Sync { regency: sync.regency, collects }));
+        context.send(to, Message::Sync(Sync { regency: sync.regency, collects }));
     }
 }
 
 /// A STOPDATA of an adversary that knows of nothing. `None` if the replica is honest: its key is not to be had.
-fn hide(regency: Regency, adversary: ReplicaId, hand: &Hand<'_>) -> Option<SignedStopData> {
+fn hide(regency: Regency, adversary: ReplicaId, context: &ActorContext<'_>) -> Option<SignedStopData> {
     let nothing = StopData { regency, delivered: Evidence::Start, claims: Vec::new() };
-    hand.key_of(adversary).map(|key| nothing.sign(hand.group, adversary, &key))
+    context.key_of(adversary).map(|key| nothing.sign(context.group, adversary, &key))
 }

@@ -11,7 +11,7 @@ use mod_smart::limits::INSTANCES_OPEN_MAX;
 use mod_smart::synchronization::{Claim, SignedStopData};
 use mod_smart::{Evidence, Message, Proof, Regency, ReplicaId, StopData, Sync};
 
-use crate::actor::{Actor, Hand};
+use crate::actor::{Actor, ActorContext};
 use crate::actors::tools::forge;
 use crate::actors::tools::memory::Memory;
 
@@ -40,24 +40,24 @@ impl Actor for Leaper {
         "leaper"
     }
 
-    fn on_send(&mut self, to: ReplicaId, message: Message, hand: &mut Hand<'_>) {
+    fn on_send(&mut self, to: ReplicaId, message: Message, context: &mut ActorContext<'_>) {
         self.memory.receive(&message);
         match message {
             Message::StopData(signed) => {
-                let lie = self.leap(signed.data.regency, hand.me, hand).unwrap_or(signed);
-                hand.send(to, Message::StopData(lie));
+                let lie = self.leap(signed.data.regency, context.me, context).unwrap_or(signed);
+                context.send(to, Message::StopData(lie));
             }
             Message::Sync(sync) => {
                 let mut retell =
-                    |collect: SignedStopData| self.leap(sync.regency, collect.sender, hand).unwrap_or(collect);
+                    |collect: SignedStopData| self.leap(sync.regency, collect.sender, context).unwrap_or(collect);
                 let collects = sync.collects.into_iter().map(&mut retell).collect();
-                hand.send(to, Message::Sync(Sync { regency: sync.regency, collects }));
+                context.send(to, Message::Sync(Sync { regency: sync.regency, collects }));
             }
-            message => hand.send(to, message),
+            message => context.send(to, message),
         }
     }
 
-    fn on_receive(&mut self, _from: ReplicaId, message: &Message, _hand: &mut Hand<'_>) -> bool {
+    fn on_receive(&mut self, _from: ReplicaId, message: &Message, _hand: &mut ActorContext<'_>) -> bool {
         self.memory.receive(message);
         true
     }
@@ -66,28 +66,28 @@ impl Actor for Leaper {
 impl Leaper {
     /// An adversary's STOPDATA with an arbitrary last delivery. `None` if the replica is honest, or nothing is decided
     /// yet.
-    fn leap(&self, regency: Regency, adversary: ReplicaId, hand: &mut Hand<'_>) -> Option<SignedStopData> {
-        let key = hand.key_of(adversary)?;
+    fn leap(&self, regency: Regency, adversary: ReplicaId, context: &mut ActorContext<'_>) -> Option<SignedStopData> {
+        let key = context.key_of(adversary)?;
         let (delivered, claims) = match self.shows {
-            Shows::State => (self.state(hand)?, Vec::new()),
-            Shows::Proof | Shows::Proofs => self.decision(hand)?,
+            Shows::State => (self.state(context)?, Vec::new()),
+            Shows::Proof | Shows::Proofs => self.decision(context)?,
         };
-        Some(StopData { regency, delivered, claims }.sign(hand.group, adversary, &key))
+        Some(StopData { regency, delivered, claims }.sign(context.group, adversary, &key))
     }
 
     /// One of the last decisions that adversaries can prove, and perhaps what else they can prove of the instances
     /// before it.
-    fn decision(&self, hand: &mut Hand<'_>) -> Option<(Evidence, Vec<Claim>)> {
+    fn decision(&self, context: &mut ActorContext<'_>) -> Option<(Evidence, Vec<Claim>)> {
         let heard = self.memory.votes().filter(|(vote, _)| vote.kind == VoteKind::Accept);
         let mut proofs: Vec<Proof> = heard
             .filter_map(|(vote, signatures)| {
                 let mut signatures = signatures.clone();
-                signatures.extend(forge::votes_of_coalition(vote, hand));
-                forge::is_quorum(&signatures, hand.view).then(|| forge::proof(vote, &signatures)).flatten()
+                signatures.extend(forge::votes_of_coalition(vote, context));
+                forge::is_quorum(&signatures, context.view).then(|| forge::proof(vote, &signatures)).flatten()
             })
             .collect();
         proofs.dedup_by_key(|proof| proof.instance());
-        proofs.truncate(proofs.len().saturating_sub(hand.random.usize(..DECISIONS_MAX)));
+        proofs.truncate(proofs.len().saturating_sub(context.random.usize(..DECISIONS_MAX)));
         let last = proofs.pop()?;
         let before = proofs.into_iter().rev().zip(1..INSTANCES_OPEN_MAX as u64);
         let beside = before.take_while(|(proof, below)| proof.instance().0 + below == last.instance().0);
@@ -100,13 +100,14 @@ impl Leaper {
     }
 
     /// The last state that a quorum signed, adversaries among them.
-    fn state(&self, hand: &Hand<'_>) -> Option<Evidence> {
+    fn state(&self, context: &ActorContext<'_>) -> Option<Evidence> {
         let stable = self.memory.checkpoints().rev().find_map(|(vote, signatures)| {
             let mut signatures = signatures.clone();
-            let sign =
-                |adversary| Some((adversary, vote.sign(hand.group, adversary, &hand.key_of(adversary)?).signature));
-            signatures.extend(hand.coalition.iter().filter_map(sign));
-            forge::is_quorum(&signatures, hand.view).then(|| forge::stable(vote, &signatures)).flatten()
+            let sign = |adversary| {
+                Some((adversary, vote.sign(context.group, adversary, &context.key_of(adversary)?).signature))
+            };
+            signatures.extend(context.coalition.iter().filter_map(sign));
+            forge::is_quorum(&signatures, context.view).then(|| forge::stable(vote, &signatures)).flatten()
         });
         stable.map(Evidence::Checkpoint)
     }

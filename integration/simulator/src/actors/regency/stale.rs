@@ -13,7 +13,7 @@ use std::mem::discriminant;
 
 use mod_smart::{Message, ReplicaId, StopData};
 
-use crate::actor::{Actor, Hand};
+use crate::actor::{Actor, ActorContext};
 
 #[derive(Debug)]
 struct Stale {
@@ -36,18 +36,18 @@ impl Actor for Stale {
         "stale"
     }
 
-    fn on_send(&mut self, to: ReplicaId, message: Message, hand: &mut Hand<'_>) {
+    fn on_send(&mut self, to: ReplicaId, message: Message, context: &mut ActorContext<'_>) {
         let old = self.said.iter().find(|old| discriminant(*old) == discriminant(&message)).cloned();
-        let speaks_of_the_past = hand.random.u8(..100) < self.percent && to != hand.me;
+        let speaks_of_the_past = context.random.u8(..100) < self.percent && to != context.me;
         match (&message, old) {
             (Message::StopData(signed), old) if speaks_of_the_past => {
                 let knew = self.knew.get_or_insert_with(|| signed.data.clone()).clone();
                 let fresh = StopData { regency: signed.data.regency, ..knew };
-                old.into_iter().for_each(|old| hand.send(to, old));
-                hand.send(to, Message::StopData(fresh.sign(hand.group, hand.me, &hand.key())));
+                old.into_iter().for_each(|old| context.send(to, old));
+                context.send(to, Message::StopData(fresh.sign(context.group, context.me, &context.key())));
             }
-            (_, Some(old)) if speaks_of_the_past => hand.send(to, old),
-            _ => hand.send(to, message.clone()),
+            (_, Some(old)) if speaks_of_the_past => context.send(to, old),
+            _ => context.send(to, message.clone()),
         }
         self.remember(message);
     }

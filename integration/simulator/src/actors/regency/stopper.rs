@@ -8,7 +8,7 @@
 
 use mod_smart::{Message, Regency, ReplicaId};
 
-use crate::actor::{Actor, Hand};
+use crate::actor::{Actor, ActorContext};
 use crate::actors::tools::memory::Memory;
 
 #[derive(Debug, Default)]
@@ -26,33 +26,33 @@ impl Actor for Stopper {
         "stopper"
     }
 
-    fn on_send(&mut self, to: ReplicaId, message: Message, hand: &mut Hand<'_>) {
+    fn on_send(&mut self, to: ReplicaId, message: Message, context: &mut ActorContext<'_>) {
         self.memory.receive(&message);
         if !(self.begins_nothing && matches!(message, Message::Sync(_))) {
-            hand.send(to, message);
+            context.send(to, message);
         }
     }
 
-    fn on_receive(&mut self, _from: ReplicaId, message: &Message, hand: &mut Hand<'_>) -> bool {
+    fn on_receive(&mut self, _from: ReplicaId, message: &Message, context: &mut ActorContext<'_>) -> bool {
         self.memory.receive(message);
         if let Message::Stop(regency) = message {
-            shout(*regency, hand);
+            shout(*regency, context);
         }
         true
     }
 
-    fn on_tick(&mut self, hand: &mut Hand<'_>) {
-        let further = match hand.random.u8(..40) {
+    fn on_tick(&mut self, context: &mut ActorContext<'_>) {
+        let further = match context.random.u8(..40) {
             0 => 1_000,
             1..=5 => 1,
             _ => return,
         };
-        shout(Regency(self.memory.regency.0.saturating_add(further)), hand);
+        shout(Regency(self.memory.regency.0.saturating_add(further)), context);
     }
 }
 
-fn shout(regency: Regency, hand: &mut Hand<'_>) {
-    for to in hand.others() {
-        hand.send(to, Message::Stop(regency));
+fn shout(regency: Regency, context: &mut ActorContext<'_>) {
+    for to in context.others() {
+        context.send(to, Message::Stop(regency));
     }
 }

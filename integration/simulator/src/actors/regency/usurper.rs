@@ -18,7 +18,7 @@ use mod_smart::message::Propose;
 use mod_smart::synchronization::SignedStopData;
 use mod_smart::{Digest, Epoch, InstanceId, Message, Regency, ReplicaId, Sync};
 
-use crate::actor::{Actor, Hand};
+use crate::actor::{Actor, ActorContext};
 use crate::actors::tools::forge;
 use crate::actors::tools::memory::Memory;
 use crate::actors::tools::sides::other_batch;
@@ -39,38 +39,38 @@ impl Actor for Usurper {
         "usurper"
     }
 
-    fn on_send(&mut self, to: ReplicaId, message: Message, hand: &mut Hand<'_>) {
+    fn on_send(&mut self, to: ReplicaId, message: Message, context: &mut ActorContext<'_>) {
         self.memory.receive(&message);
-        let is_favourite = to == favourite(hand);
+        let is_favourite = to == favourite(context);
         match message {
             Message::Propose(propose) if !is_favourite && self.was_written_before(&propose) => {
-                let requests = other_batch(&propose.requests, hand);
-                self.push_through(to, Propose { requests, ..propose }, hand);
+                let requests = other_batch(&propose.requests, context);
+                self.push_through(to, Propose { requests, ..propose }, context);
             }
             Message::Vote(signed)
-                if signed.vote.kind == VoteKind::Accept && forge::is_own_vote(&signed, hand) && !is_favourite => {}
-            message => hand.send(to, message),
+                if signed.vote.kind == VoteKind::Accept && forge::is_own_vote(&signed, context) && !is_favourite => {}
+            message => context.send(to, message),
         }
     }
 
-    fn on_receive(&mut self, _from: ReplicaId, message: &Message, hand: &mut Hand<'_>) -> bool {
+    fn on_receive(&mut self, _from: ReplicaId, message: &Message, context: &mut ActorContext<'_>) -> bool {
         self.memory.receive(message);
         if let Message::Vote(SignedVote { vote, .. }) = message
             && vote.kind == VoteKind::Accept
             && vote.instance > self.tried
-            && hand.random.u8(..4) == 0
+            && context.random.u8(..4) == 0
         {
-            self.usurp(*vote, hand);
+            self.usurp(*vote, context);
         }
         true
     }
 }
 
 /// The replica that is to decide alone: the next honest one in order.
-fn favourite(hand: &Hand<'_>) -> ReplicaId {
-    let n = hand.view.n() as u16;
-    let circle = (1..n).map(|ahead| ReplicaId((hand.me.0 + ahead) % n));
-    circle.into_iter().find(|replica| !hand.coalition.contains(*replica)).unwrap_or(hand.me)
+fn favourite(context: &ActorContext<'_>) -> ReplicaId {
+    let n = context.view.n() as u16;
+    let circle = (1..n).map(|ahead| ReplicaId((context.me.0 + ahead) % n));
+    circle.into_iter().find(|replica| !context.coalition.contains(*replica)).unwrap_or(context.me)
 }
 
 impl Usurper {
@@ -81,37 +81,37 @@ impl Usurper {
     }
 
     /// A proposal and every vote for it that adversaries have.
-    fn push_through(&self, to: ReplicaId, propose: Propose, hand: &mut Hand<'_>) {
+    fn push_through(&self, to: ReplicaId, propose: Propose, context: &mut ActorContext<'_>) {
         let (instance, epoch, digest) = (propose.instance, propose.epoch, Digest::of_batch(&propose.requests));
-        hand.send(to, Message::Propose(propose));
+        context.send(to, Message::Propose(propose));
         for kind in [VoteKind::Write, VoteKind::Accept] {
             let vote = Vote { kind, instance, epoch, digest };
-            for (voter, signature) in forge::votes_of_coalition(vote, hand) {
-                hand.send(to, Message::Vote(SignedVote { vote, voter, signature }));
+            for (voter, signature) in forge::votes_of_coalition(vote, context) {
+                context.send(to, Message::Vote(SignedVote { vote, voter, signature }));
             }
         }
     }
 
-    fn usurp(&mut self, vote: Vote, hand: &mut Hand<'_>) {
-        let ours = |regency: &Regency| hand.view.leader(*regency) == hand.me;
-        let coming = (1..=hand.view.n() as u64).map(|ahead| Regency(self.memory.regency.0.saturating_add(ahead)));
+    fn usurp(&mut self, vote: Vote, context: &mut ActorContext<'_>) {
+        let ours = |regency: &Regency| context.view.leader(*regency) == context.me;
+        let coming = (1..=context.view.n() as u64).map(|ahead| Regency(self.memory.regency.0.saturating_add(ahead)));
         let Some(regency) = coming.into_iter().find(ours) else { return };
         let mut oldest: BTreeMap<ReplicaId, SignedStopData> = BTreeMap::new();
         for collect in self.memory.collects() {
             oldest.entry(collect.sender).or_insert_with(|| collect.clone());
         }
-        if !hand.view.is_quorum(oldest.keys().copied().collect()) {
+        if !context.view.is_quorum(oldest.keys().copied().collect()) {
             return;
         }
         self.tried = vote.instance;
         let sync = Sync { regency, collects: oldest.into_values().collect() };
         let known = self.memory.batch(vote.digest).unwrap_or_default().to_vec();
-        let requests = other_batch(&known, hand);
+        let requests = other_batch(&known, context);
         let propose = Propose { instance: vote.instance, epoch: Epoch(regency.0), requests };
-        let favourite = favourite(hand);
-        for to in hand.others().into_iter().filter(|to| *to != favourite) {
-            hand.send(to, Message::Sync(sync.clone()));
-            self.push_through(to, propose.clone(), hand);
+        let favourite = favourite(context);
+        for to in context.others().into_iter().filter(|to| *to != favourite) {
+            context.send(to, Message::Sync(sync.clone()));
+            self.push_through(to, propose.clone(), context);
         }
     }
 }

@@ -14,21 +14,22 @@ use mod_smart::{
     WriteCertificate,
 };
 
-use crate::actor::Hand;
+use crate::actor::ActorContext;
 
 /// Who signed a statement.
 pub(crate) type Signatures = BTreeMap<ReplicaId, Signature>;
 
 /// This vote under the adversary's own key, as a message.
-pub(crate) fn vote(vote: Vote, hand: &Hand<'_>) -> Message {
-    Message::Vote(vote.sign(hand.group, hand.me, &hand.key()))
+pub(crate) fn vote(vote: Vote, context: &ActorContext<'_>) -> Message {
+    Message::Vote(vote.sign(context.group, context.me, &context.key()))
 }
 
 /// This vote under the keys of all adversaries.
-pub(crate) fn votes_of_coalition(vote: Vote, hand: &Hand<'_>) -> Signatures {
-    let sign =
-        |adversary| hand.key_of(adversary).map(|key| (adversary, vote.sign(hand.group, adversary, &key).signature));
-    hand.coalition.iter().filter_map(sign).collect()
+pub(crate) fn votes_of_coalition(vote: Vote, context: &ActorContext<'_>) -> Signatures {
+    let sign = |adversary| {
+        context.key_of(adversary).map(|key| (adversary, vote.sign(context.group, adversary, &key).signature))
+    };
+    context.coalition.iter().filter_map(sign).collect()
 }
 
 /// Are these signatures of a quorum, if they are good?
@@ -66,27 +67,27 @@ pub(crate) fn stable(vote: CheckpointVote, signatures: &Signatures) -> Option<St
 }
 
 /// The manifest of a state that nobody has.
-pub(crate) fn invented_manifest(hand: &mut Hand<'_>) -> Option<Manifest> {
-    let bytes: Vec<u8> = (0..hand.random.usize(1..400)).map(|_| hand.random.u8(..)).collect();
+pub(crate) fn invented_manifest(context: &mut ActorContext<'_>) -> Option<Manifest> {
+    let bytes: Vec<u8> = (0..context.random.usize(1..400)).map(|_| context.random.u8(..)).collect();
     Manifest::of(&bytes).ok()
 }
 
 /// A digest of nothing.
-pub(crate) fn invented_digest(hand: &mut Hand<'_>) -> Digest {
+pub(crate) fn invented_digest(context: &mut ActorContext<'_>) -> Digest {
     let mut digest = [0; 32];
-    hand.random.fill(&mut digest);
+    context.random.fill(&mut digest);
     Digest(digest)
 }
 
 /// Has this voter to do with a message of this kind at all? A vote leaves under its voter's name only.
-pub(crate) fn is_own_vote(signed: &SignedVote, hand: &Hand<'_>) -> bool {
-    signed.voter == hand.me
+pub(crate) fn is_own_vote(signed: &SignedVote, context: &ActorContext<'_>) -> bool {
+    signed.voter == context.me
 }
 
 /// A random other replica.
-pub(crate) fn somebody(hand: &mut Hand<'_>) -> Option<ReplicaId> {
-    let others = hand.others();
-    hand.random.choice(others)
+pub(crate) fn somebody(context: &mut ActorContext<'_>) -> Option<ReplicaId> {
+    let others = context.others();
+    context.random.choice(others)
 }
 
 /// The regency that a message shows its sender to be in, if it shows one.

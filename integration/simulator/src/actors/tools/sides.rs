@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use mod_smart::{Digest, Epoch, InstanceId, ReplicaId};
 
 use super::forge;
-use crate::actor::Hand;
+use crate::actor::ActorContext;
 use crate::keys::checksum;
 
 /// One of the two halves.
@@ -27,10 +27,10 @@ pub(crate) fn side(instance: InstanceId, epoch: Epoch, replica: ReplicaId) -> Si
 
 /// Another batch that a correct leader might have proposed instead: one request less, the same in another order, or
 /// other requests; if nothing else is known, one that does not exist.
-pub(crate) fn other_batch(requests: &[Digest], hand: &mut Hand<'_>) -> Vec<Digest> {
+pub(crate) fn other_batch(requests: &[Digest], context: &mut ActorContext<'_>) -> Vec<Digest> {
     if requests.len() >= 2 {
         let mut other = requests.to_vec();
-        if hand.random.bool() {
+        if context.random.bool() {
             other.reverse();
         } else {
             other.pop();
@@ -38,7 +38,7 @@ pub(crate) fn other_batch(requests: &[Digest], hand: &mut Hand<'_>) -> Vec<Diges
         return other;
     }
     let taken: BTreeSet<Digest> = requests.iter().copied().collect();
-    let other = hand.requests.iter().rev().map(mod_smart::Sealed::<mod_smart::Request>::digest);
+    let other = context.requests.iter().rev().map(mod_smart::Sealed::<mod_smart::Request>::digest);
     let other: Vec<Digest> = other.filter(|digest| !taken.contains(digest)).take(2).collect();
-    if other.is_empty() { vec![forge::invented_digest(hand)] } else { other }
+    if other.is_empty() { vec![forge::invented_digest(context)] } else { other }
 }

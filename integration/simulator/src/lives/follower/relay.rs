@@ -10,8 +10,8 @@ use channel_life::serving::{Claim, Judge, Relay};
 use fabric_proto::ChannelId;
 
 use crate::lives::chain::{Block, Era, Route};
-use crate::lives::faults::Deed;
-use crate::lives::memory::Role;
+use crate::lives::state::faulty::Misconduct;
+use crate::lives::state::memory::Role;
 use crate::lives::{FRONTENDS, World};
 use crate::queue::Place;
 
@@ -82,7 +82,7 @@ impl World {
     pub(super) fn offers(&self, place: Place, id: &ChannelId) -> Vec<Place> {
         let serves = |other| matches!(self.role(other, id), Some(Role::Ordering { .. } | Role::Relaying { .. }));
         let has_more =
-            |other| self.ledger(other, id).next > self.ledger(place, id).next || self.would(other, Deed::Boast);
+            |other| self.ledger(other, id).next > self.ledger(place, id).next || self.would(other, Misconduct::Boast);
         (0..FRONTENDS.end).filter(|it| self.reaches(place, *it) && serves(*it) && has_more(*it)).collect()
     }
 
@@ -91,13 +91,13 @@ impl World {
     }
 
     fn claim(&self, place: Place, member: Place, era: &Era) -> Claim {
-        let seat = (member, era.group.id());
-        let Some(hosted) = self.hosted(seat).filter(|it| it.run.is_some() && self.reaches(place, member)) else {
+        let hosted_id = (member, era.group.id());
+        let Some(hosted) = self.hosted(hosted_id).filter(|it| it.run.is_some() && self.reaches(place, member)) else {
             return Claim::Away;
         };
         match hosted.channels.get(era.channel()).filter(|channel| channel.is_open) {
-            _ if self.does(seat, Deed::Boast) => Claim::Has(u64::MAX),
-            _ if self.does(seat, Deed::Deny) => Claim::OtherChain,
+            _ if self.does(hosted_id, Misconduct::Boast) => Claim::Has(u64::MAX),
+            _ if self.does(hosted_id, Misconduct::Deny) => Claim::OtherChain,
             None => Claim::Lacks,
             Some(channel) if channel.era.genesis != era.genesis => Claim::OtherChain,
             Some(_) => {
@@ -114,7 +114,8 @@ impl World {
         let of = |member| {
             let theirs = self.ledger(member, id);
             let block = theirs.at(last.number + 1).filter(|it| theirs.first <= it.tip.number && it.follows(last))?;
-            let is_honest = !self.does((member, group), Deed::Withhold) && !self.does((member, group), Deed::Mislead);
+            let is_honest =
+                !self.does((member, group), Misconduct::Withhold) && !self.does((member, group), Misconduct::Mislead);
             let is_linked = matches!(self.claim(place, member, era), Claim::Has(_));
             (is_honest && is_linked && theirs.has_signed(block.tip)).then(|| Rc::clone(block))
         };

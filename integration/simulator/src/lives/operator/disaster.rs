@@ -14,7 +14,7 @@ use fabric_proto::metadata::ordered_by;
 
 use super::outages::PROMISED;
 use super::updates::Change;
-use super::{Done, Drawer, mishap};
+use super::{Done, OperatorRecords, mishap};
 use crate::checkers::Violation;
 use crate::lives::chain::{Block, Route};
 use crate::lives::{NODES, World};
@@ -22,7 +22,7 @@ use crate::queue::Place;
 
 impl World {
     /// It strikes while clients send. One operator may take no part, and only start his node afterwards.
-    pub(super) fn recover_from_disaster(&mut self, drawer: &mut Drawer) -> Done {
+    pub(super) fn recover_from_disaster(&mut self, drawer: &mut OperatorRecords) -> Done {
         self.announce("disasters recovered from");
         let ids: Vec<_> = self.peers.keys().cloned().collect();
         ids.iter().for_each(|id| self.broadcast_new(id));

@@ -8,7 +8,7 @@ use fabric_proto::block::Tip;
 
 use super::Done;
 use crate::checkers::Violation;
-use crate::lives::node::Disk;
+use crate::lives::state::node::Disk;
 use crate::lives::{FRONTENDS, World};
 use crate::queue::Place;
 

@@ -12,7 +12,7 @@ use fabric_proto::ChannelId;
 use super::updates::Change;
 use super::{Done, mishap};
 use crate::checkers::Violation;
-use crate::lives::checks::Peer;
+use crate::lives::state::peer::Peer;
 use crate::lives::{NODES, World};
 use crate::queue::Place;
 

@@ -8,7 +8,7 @@ use channel_life::notes::Notes;
 use channel_life::serving::{Reason, Verdict};
 use fabric_proto::ChannelId;
 
-use super::{Done, Drawer};
+use super::{Done, OperatorRecords};
 use crate::checkers::Violation;
 use crate::lives::{NODES, World};
 use crate::queue::Place;
@@ -40,7 +40,7 @@ impl World {
     /// When they have, he joins it again, perhaps with the blocks that it has kept.
     pub(super) fn remove_without_a_quorum(&mut self, id: &ChannelId) -> Done {
         (0..NODES).for_each(|place| self.start(place));
-        self.create(id, &Drawer::default())?;
+        self.create(id, &OperatorRecords::default())?;
         self.settle()?;
         self.announce("channels removed without a quorum");
         let ([place, others @ ..], tip) = (self.in_some_order(), self.peers[id].newest.tip);

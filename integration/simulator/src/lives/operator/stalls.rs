@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use fabric_proto::ChannelId;
 
-use super::{Done, Drawer, mishap};
+use super::{Done, OperatorRecords, mishap};
 use crate::checkers::Violation;
 use crate::lives::{NODES, World};
 use crate::queue::Place;
@@ -14,7 +14,7 @@ impl World {
     pub(in crate::lives) fn stall_under_a_gateway(&mut self) -> Done {
         let id = ChannelId::new("a").map_err(mishap)?;
         (0..NODES).for_each(|place| self.start(place));
-        self.create(&id, &Drawer::default())?;
+        self.create(&id, &OperatorRecords::default())?;
         // The crash that may come with the creation is over by then.
         self.run_until(Duration::from_secs(2), |_| false);
         self.settle()?;
@@ -40,7 +40,7 @@ impl World {
 
     fn send_as_gateway(&mut self, id: &ChannelId) {
         let envelope = self.new_envelope(id);
-        self.broadcast_to(id, &envelope, (0, NODES));
+        self.broadcast_to(id, &envelope, 0, NODES);
     }
 
     /// Throughout the stall, a node keeps its readers unless another one has a block that they lack.

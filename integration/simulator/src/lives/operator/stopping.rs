@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use fabric_proto::ChannelId;
 
-use super::{Done, Drawer};
+use super::{Done, OperatorRecords};
 use crate::lives::{NODES, World};
 use crate::queue::Place;
 
 impl World {
     /// The operator has left one node unfit for work or without one of its links, and perhaps mends that while he waits for the next one.
-    pub(super) fn stop_the_next_node(&mut self, drawer: &mut Drawer) -> Done {
+    pub(super) fn stop_the_next_node(&mut self, drawer: &mut OperatorRecords) -> Done {
         let ([last, next, third, ..], ids) = (self.in_some_order(), self.peers.keys().cloned().collect::<Vec<_>>());
         if self.peers.values().any(|peer| peer.newest.era.group.view().f() == 0) {
             return Ok(());

@@ -6,7 +6,7 @@
 
 use mod_smart::Time;
 
-use super::FaultKind;
+use crate::faults::FaultKind;
 use crate::queue::{Happening, Place};
 use crate::world::{Phase, World};
 

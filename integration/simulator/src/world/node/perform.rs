@@ -9,11 +9,11 @@ use mod_smart::{
 };
 use replica_host::checkpoint::Checkpoint;
 use replica_host::replica::actions::{is_execution, name_open_sessions};
-use replica_host::replica::decision_budget::DecisionBudget;
 
-use super::End;
 use crate::checkers::{Health, Observation};
 use crate::keys::body_of;
+use crate::node::End;
+use crate::node::decision_budget::decision_budget;
 use crate::queue::{Happening, Installing, Life, Place, SharedBlock};
 use crate::world::World;
 
@@ -345,21 +345,3 @@ impl World {
         }
     }
 }
-
-/// How much of its decision log a replica gives to another in each fetch interval.
-pub(crate) const fn decision_budget(interval: Duration) -> DecisionBudget {
-    DecisionBudget {
-        interval,
-        interval_bytes_max: DECISIONS_SERVED_BYTES,
-        message_bytes_max: DECISIONS_BYTES,
-        message_decisions_max: DECISIONS_MAX,
-    }
-}
-
-/// Small, so that catch-up takes more than one request.
-const DECISIONS_MAX: usize = 6;
-const DECISIONS_BYTES: usize = 16 << 10;
-
-/// Bytes of them that a replica is given in a fetch interval, unless a single decision has more. Small, so that worlds
-/// reach it.
-pub const DECISIONS_SERVED_BYTES: usize = 2 * DECISIONS_BYTES;

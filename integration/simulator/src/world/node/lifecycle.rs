@@ -6,8 +6,8 @@ use fastrand::Rng;
 use mod_smart::{Action, Event, ReplicaId};
 use replica_host::journal::Journal;
 
-use super::disk::SimDisk;
-use super::{Batch, End};
+use crate::node::disk::SimDisk;
+use crate::node::{Batch, End};
 use crate::queue::{Happening, Place};
 use crate::world::{Phase, World};
 

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use mod_smart::InstanceId;
 
-use super::checkers::{Health, Observation};
-use super::queue::{Happening, Place};
-use super::world::{Phase, World};
+use super::{Phase, World};
+use crate::checkers::{Health, Observation};
+use crate::queue::{Happening, Place};
 
 impl World {
     /// A silenced replica that votes again stops counting towards `f` in the same step, because the checkers run at

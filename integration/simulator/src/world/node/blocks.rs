@@ -17,7 +17,7 @@ impl World {
     /// Tells every frontend about a block.
     pub fn push_block(&mut self, place: Place, finality: Finality, block: &SharedBlock) {
         for frontend in 0..self.frontends.len() {
-            let push = self.push_of(place, frontend, (finality, block), false);
+            let push = self.push_of(place, frontend, finality, block, false);
             self.push(place, push);
         }
     }
@@ -29,7 +29,7 @@ impl World {
         let known = |number| process.application.known(number).map(|(finality, block)| (finality, block.clone()));
         let known = (number..number + PUSHES_MAX).map_while(known);
         for (finality, block) in known.collect::<Vec<_>>() {
-            let push = self.push_of(place, frontend, (finality, &block), false);
+            let push = self.push_of(place, frontend, finality, &block, false);
             self.push(place, push);
         }
     }
@@ -38,7 +38,7 @@ impl World {
     pub fn push_body(&mut self, place: Place, from: Place, number: u64) {
         let Some(process) = &self.nodes[place].process else { return };
         let Some((finality, block)) = process.application.known(number) else { return };
-        let push = self.push_of(place, from - self.nodes.len(), (finality, block), true);
+        let push = self.push_of(place, from - self.nodes.len(), finality, block, true);
         self.push(place, push);
     }
 
@@ -46,7 +46,8 @@ impl World {
         &self,
         place: Place,
         frontend: usize,
-        (finality, block): (Finality, &SharedBlock),
+        finality: Finality,
+        block: &SharedBlock,
         is_asked: bool,
     ) -> BlockPush {
         let me = self.nodes[place].me;

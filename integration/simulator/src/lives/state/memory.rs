@@ -17,13 +17,12 @@ use frontend_client::executed::Noted;
 use mod_smart::{Digest, GroupId, InstanceId, Replica, ReplicaId, Time};
 use replica_host::replica::own_requests::OwnRequests;
 
-use super::chain::{Block, Era};
-use super::dispatch::Admitted;
+use crate::lives::chain::{Block, Era, Route};
 use crate::queue::Place;
 
 /// What the node does for a channel. Its stint is taken when its end is reported.
 #[derive(Clone, Debug)]
-pub(super) enum Role {
+pub(in crate::lives) enum Role {
     Ordering { group: GroupId, stint: Option<Stint>, searches: Searches },
     Following { stint: Option<Stint> },
     Relaying { span: usize, stint: Option<Stint> },
@@ -32,7 +31,7 @@ pub(super) enum Role {
 }
 
 /// A group that runs at a node, or is on call there.
-pub(super) struct Hosted {
+pub(in crate::lives) struct Hosted {
     pub group: OrderingGroup,
     /// In the order of the view.
     pub members: Vec<Place>,
@@ -43,7 +42,7 @@ pub(super) struct Hosted {
 }
 
 /// A channel in a group.
-pub(super) struct Attached {
+pub(in crate::lives) struct Attached {
     pub era: Rc<Era>,
     pub vote: Option<Command>,
     pub takeover: Option<Wait>,
@@ -55,9 +54,9 @@ pub(super) struct Attached {
 }
 
 /// The states of a group after each of its decisions.
-pub(super) type History = Vec<Rc<State>>;
+pub(in crate::lives) type History = Vec<Rc<State>>;
 
-pub(super) struct State {
+pub(in crate::lives) struct State {
     pub requests: Vec<Digest>,
     pub ordering: Ordering,
     pub rules: Rules,
@@ -106,7 +105,7 @@ impl State {
 }
 
 /// A replica from its start to its end.
-pub(super) struct Run {
+pub(in crate::lives) struct Run {
     pub me: ReplicaId,
     pub replica: Replica,
     pub since: Time,
@@ -134,7 +133,7 @@ pub(super) struct Run {
 
 /// An envelope that a group has ordered after its channel had moved.
 #[derive(Clone, Debug)]
-pub(super) struct BacklogEntry {
+pub(in crate::lives) struct BacklogEntry {
     pub channel: ChannelId,
     pub sequence: u64,
     pub envelope: Bytes,
@@ -162,4 +161,13 @@ impl BacklogEntry {
             is_replay: false,
         }
     }
+}
+
+/// An envelope with what its frontend knew of the channel when it came.
+#[derive(Clone, Debug)]
+pub(in crate::lives) struct Admitted {
+    pub route: Route,
+    pub envelope: Bytes,
+    /// The number of the client's call that waits for it. None waits for a forwarded copy.
+    pub call: Option<u64>,
 }

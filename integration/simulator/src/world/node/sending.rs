@@ -7,11 +7,11 @@ use mod_smart::{
 };
 use replica_host::replica::actions::{Links, Peers};
 
-use super::describe::describe;
 use super::lifecycle::TICK;
-use crate::actor::{Actor, BlockPush, Hand, Outgoing};
+use crate::actor::{Actor, ActorContext, BlockPush, Outgoing};
 use crate::checkers::{Health, Observation};
 use crate::keys::Key;
+use crate::node::describe::describe;
 use crate::plan::GROUP;
 use crate::queue::{Frame, Happening, Life, Place};
 use crate::world::World;
@@ -51,7 +51,7 @@ impl World {
         let peers: Vec<_> = self.plan.view.replicas().filter(|peer| peers.contains(*peer)).collect();
         if !self.is_honest(place) {
             for peer in peers {
-                self.with_actor(place, |actor, hand| actor.on_send(peer, message.clone(), hand));
+                self.with_actor(place, |actor, context| actor.on_send(peer, message.clone(), context));
             }
             return;
         }
@@ -126,11 +126,15 @@ impl World {
     }
 
     /// Calls the node's actor, if it has one, and sends the output.
-    pub fn with_actor<T: Default>(&mut self, place: Place, act: impl FnOnce(&mut dyn Actor, &mut Hand<'_>) -> T) -> T {
+    pub fn with_actor<T: Default>(
+        &mut self,
+        place: Place,
+        act: impl FnOnce(&mut dyn Actor, &mut ActorContext<'_>) -> T,
+    ) -> T {
         let Some(mut actor) = self.nodes[place].actor.take() else { return T::default() };
         let (mut sent, mut shown, mut tricks) = (Vec::new(), Vec::new(), Vec::new());
         let node = &self.nodes[place];
-        let mut hand = Hand {
+        let mut context = ActorContext {
             now: self.now,
             me: node.me,
             view: &self.plan.view,
@@ -143,7 +147,7 @@ impl World {
             shown: &mut shown,
             tricks: &mut tricks,
         };
-        let result = act(&mut *actor, &mut hand);
+        let result = act(&mut *actor, &mut context);
         self.nodes[place].actor = Some(actor);
         for collect in &shown {
             self.observe(&Observation::Shown(collect));
@@ -184,12 +188,12 @@ impl World {
 
     /// Whether the actor lets this message through to its honest replica.
     pub fn ask_actor(&mut self, place: Place, from: ReplicaId, message: &Message) -> bool {
-        self.with_actor(place, |actor, hand| actor.on_receive(from, message, hand))
+        self.with_actor(place, |actor, context| actor.on_receive(from, message, context))
     }
 
     pub fn tick(&mut self, place: Place, life: Life) {
         if self.is_alive(place, life) && self.health[place] == Health::Liar {
-            self.with_actor(place, |actor, hand| actor.on_tick(hand));
+            self.with_actor(place, |actor, context| actor.on_tick(context));
             self.queue.after(self.now, TICK, Happening::Tick(place, life));
         }
     }
@@ -199,7 +203,7 @@ impl World {
         if self.is_honest(place) {
             self.transmit(place, self.nodes.len() + push.frontend, &Frame::Push(push));
         } else {
-            self.with_actor(place, |actor, hand| actor.on_push(push, hand));
+            self.with_actor(place, |actor, context| actor.on_push(push, context));
         }
     }
 }

@@ -7,9 +7,9 @@ use mod_smart::checkpoint::Manifest;
 use mod_smart::{Event, InstanceId, ReplicaId, StableCheckpoint};
 use replica_host::checkpoint::SharedCheckpoint;
 
-use super::End;
 use super::lifecycle::TICK;
 use crate::checkers::Observation;
+use crate::node::End;
 use crate::queue::{Happening, Installing, Life, Place, Saving};
 use crate::world::World;
 

@@ -8,8 +8,8 @@ use std::time::Duration;
 use fastrand::Rng;
 use mod_smart::{FaultModel, Time};
 
-use super::FaultKind;
 use crate::checkers::{Health, Observation};
+use crate::faults::FaultKind;
 use crate::network::Network;
 use crate::node::End;
 use crate::queue::{Happening, Place, Relief};

@@ -15,10 +15,10 @@ use replica_host::replica::disk_thread::commit_queue::CommitQueue;
 use replica_host::replica::own_requests::OwnRequests;
 use replica_host::replica::past::{self, Unusable};
 
-use super::Process;
-use super::application::Application;
-use super::ledger::NodeLedger;
 use crate::checkers::{Health, Observation};
+use crate::node::Process;
+use crate::node::application::Application;
+use crate::node::ledger::NodeLedger;
 use crate::plan::GROUP;
 use crate::queue::{Place, SharedBlock};
 use crate::world::World;
@@ -30,6 +30,15 @@ struct Replayed {
     votes: OwnVotes,
     /// The newest checkpoint that the replay passed.
     passed: Option<SharedCheckpoint>,
+}
+
+/// The parts of a process, besides its replica, that are rebuilt from the node's disks.
+struct Reopened {
+    journal: Journal,
+    store: CheckpointStore,
+    application: Application,
+    ledger: NodeLedger,
+    votes: OwnVotes,
 }
 
 impl World {
@@ -90,7 +99,7 @@ impl World {
         self.counts.torn += u64::from(torn.is_some());
         self.nodes[place].has_forgotten = false;
         let passed = passed.filter(|checkpoint| past::may_save(&journal, checkpoint.instance));
-        self.host(place, replica, (journal, store), (application, ledger, votes));
+        self.host(place, replica, Reopened { journal, store, application, ledger, votes });
         if let Some(checkpoint) = passed {
             self.trace.say(self.now, || format!("{place} takes checkpoint {} again", checkpoint.instance));
             self.save_later(place, checkpoint);
@@ -209,13 +218,8 @@ impl World {
         Application::restore(&self.beginning, snapshot, self.plan.padding, self.now)
     }
 
-    fn host(
-        &mut self,
-        place: Place,
-        replica: Replica,
-        (journal, store): (Journal, CheckpointStore),
-        (application, ledger, votes): (Application, NodeLedger, OwnVotes),
-    ) {
+    fn host(&mut self, place: Place, replica: Replica, reopened: Reopened) {
+        let Reopened { journal, store, application, ledger, votes } = reopened;
         let session = self.plan.clocks.session(place, self.now);
         let process = Process {
             replica,

@@ -12,8 +12,8 @@ use blockcutter::{Command, Level, command};
 use fastrand::Rng;
 use mod_smart::{Decision, InstanceId, ReplicaId};
 
-use super::Upgrade;
 use crate::channel::members::Member;
+use crate::faults::Upgrade;
 use crate::node::End;
 use crate::plan::GROUP;
 use crate::queue::{Happening, Place};

@@ -5,12 +5,12 @@ use bytes::Bytes;
 use mod_smart::id::Sponsor;
 use mod_smart::{Event, Message, ReplicaId, Request, Sealed};
 
-use super::checkers::{Health, Observation};
-use super::keys::{Keys, checksum};
-use super::node::describe::describe;
-use super::plan::GROUP;
-use super::queue::{Frame, Happening, Place};
-use super::world::World;
+use super::World;
+use crate::checkers::{Health, Observation};
+use crate::keys::{Keys, checksum};
+use crate::node::describe::describe;
+use crate::plan::GROUP;
+use crate::queue::{Frame, Happening, Place};
 
 impl World {
     /// A frame arrives at the end of a link.
