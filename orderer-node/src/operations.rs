@@ -27,7 +27,7 @@ pub use self::metrics::render;
 pub use self::readiness::readiness;
 pub use self::routes::router;
 pub(crate) use self::snapshot::NodeObserver;
-pub use self::snapshot::{ConsenterCertificate, Observed, ProcessFigures, Snapshot, Surroundings};
+pub use self::snapshot::{ConsenterCertificate, MonitoredResources, Observed, ProcessFigures, Snapshot};
 pub use self::statsd::push;
 use crate::http_server::{HttpHandle, HttpLimits, HttpServer, HttpServerError, HttpTls};
 

@@ -27,7 +27,7 @@ pub(super) struct Agreement {
 /// The part of the chain to check. Blocks below `since` are from earlier runs, and those from `since` to below `height`
 /// are new.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Stretch {
+pub(super) struct BlockRange {
     /// The first block of this run. At least 1, because the genesis block always counts as old.
     pub(super) since: u64,
     pub(super) height: u64,
@@ -35,7 +35,7 @@ pub(super) struct Stretch {
 
 /// The chain as one node delivers it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Reading {
+struct DeliveredChain {
     header_hashes: Vec<[u8; 32]>,
     /// How many envelopes the blocks of this run hold.
     envelopes: u64,
@@ -49,14 +49,14 @@ pub(super) async fn check(
     nodes: &[(String, Endpoint)],
     factory: &EnvelopeFactory,
     config: &ChannelConfig,
-    stretch: Stretch,
+    range: BlockRange,
 ) -> anyhow::Result<Agreement> {
     let readings = nodes.iter().map(|(name, endpoint)| {
         let (endpoint, factory, verifier) = (endpoint.clone(), factory.clone(), BlockVerifier::new(config));
-        let reading = async move { read(&endpoint, &factory, &verifier, stretch).await };
+        let reading = async move { read(&endpoint, &factory, &verifier, range).await };
         (name, AbortOnDropHandle::new(tokio::spawn(reading)))
     });
-    let mut first: Option<(&str, Reading)> = None;
+    let mut first: Option<(&str, DeliveredChain)> = None;
     for (name, reading) in readings.collect::<Vec<_>>() {
         let reading = reading.await?.with_context(|| format!("the chain of {name}"))?;
         match &first {
@@ -65,17 +65,17 @@ pub(super) async fn check(
         }
     }
     let (_, reading) = first.context("no node to ask")?;
-    Ok(Agreement { nodes: nodes.len(), blocks: stretch.height - stretch.since, envelopes: reading.envelopes })
+    Ok(Agreement { nodes: nodes.len(), blocks: range.height - range.since, envelopes: reading.envelopes })
 }
 
 async fn read(
     endpoint: &Endpoint,
     factory: &EnvelopeFactory,
     verifier: &BlockVerifier,
-    stretch: Stretch,
-) -> anyhow::Result<Reading> {
-    let Stretch { since, height } = stretch;
-    let mut reading = Reading::default();
+    range: BlockRange,
+) -> anyhow::Result<DeliveredChain> {
+    let BlockRange { since, height } = range;
+    let mut reading = DeliveredChain::default();
     let connection = endpoint.connect().await?;
     let old = Seek::range(0, since - 1).with_content(Content::HeadersWithSignatures);
     let mut blocks = DeliverClient::open(&connection, factory, old).await?;
@@ -98,7 +98,7 @@ async fn next(blocks: &mut DeliverClient) -> anyhow::Result<Option<Block>> {
     Ok(next.map_err(|_| anyhow::anyhow!("no block came within {} s", BLOCK_TIMEOUT.as_secs()))??)
 }
 
-impl Reading {
+impl DeliveredChain {
     fn next(&self) -> u64 {
         self.header_hashes.len() as u64
     }
@@ -122,7 +122,7 @@ impl Reading {
     }
 }
 
-fn compare(first: &str, expected: &Reading, other: &str, found: &Reading) -> anyhow::Result<()> {
+fn compare(first: &str, expected: &DeliveredChain, other: &str, found: &DeliveredChain) -> anyhow::Result<()> {
     let hashes = expected.header_hashes.iter().zip(&found.header_hashes);
     if let Some((number, (one, two))) = hashes.enumerate().find(|(_, (one, two))| one != two) {
         bail!(
@@ -143,9 +143,9 @@ mod tests {
 
     #[test]
     fn the_first_difference_is_named() {
-        let expected = Reading { header_hashes: vec![[1; 32], [2; 32]], envelopes: 0 };
+        let expected = DeliveredChain { header_hashes: vec![[1; 32], [2; 32]], envelopes: 0 };
         compare("o1", &expected, "o2", &expected.clone()).unwrap();
-        let other = Reading { header_hashes: vec![[1; 32], [3; 32]], envelopes: 0 };
+        let other = DeliveredChain { header_hashes: vec![[1; 32], [3; 32]], envelopes: 0 };
         let error = compare("o1", &expected, "o2", &other).unwrap_err().to_string();
         assert!(error.starts_with("the chains differ: the header hash of block 1 is 0202"), "{error}");
         assert!(error.ends_with(" at o2") && error.contains("0202 at o1 and 0303"), "{error}");

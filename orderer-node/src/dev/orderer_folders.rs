@@ -27,7 +27,7 @@ struct OrdererFolder {
 
 /// Which of a consenter's certificates is used to find its folder: the identity on type BFT, else that for TLS.
 #[derive(Clone, Copy)]
-enum Mark {
+enum CertificateKind {
     Identity,
     ServerTls,
 }
@@ -58,26 +58,26 @@ impl OrdererFolders {
     /// # Errors
     /// No folder has its certificate, or something in the folder does not fit.
     pub(super) fn folder_of(&self, consenter: &Consenter, msp_id: &str) -> anyhow::Result<&Path> {
-        let mark = if consenter.identity.is_some() { Mark::Identity } else { Mark::ServerTls };
-        let wanted = mark.of_consenter(consenter);
-        let folder = self.found.iter().find(|folder| mark.of_folder(folder).is_some_and(|it| it.der() == wanted.der()));
-        let folder = folder.ok_or_else(|| self.reject_missing(consenter, mark))?;
+        let kind = if consenter.identity.is_some() { CertificateKind::Identity } else { CertificateKind::ServerTls };
+        let wanted = kind.of_consenter(consenter);
+        let folder = self.found.iter().find(|folder| kind.of_folder(folder).is_some_and(|it| it.der() == wanted.der()));
+        let folder = folder.ok_or_else(|| self.reject_missing(consenter, kind))?;
         folder.check(consenter, msp_id)?;
         Ok(&folder.path)
     }
 
-    fn reject_missing(&self, consenter: &Consenter, mark: Mark) -> anyhow::Error {
-        let wanted = mark.of_consenter(consenter);
+    fn reject_missing(&self, consenter: &Consenter, kind: CertificateKind) -> anyhow::Error {
+        let wanted = kind.of_consenter(consenter);
         let mut text = format!(
             "consenter {} ({}): no folder in {}/*/orderers has its {}, {}",
             consenter.id,
             consenter.address(),
             self.searched.display(),
-            mark.name(),
+            kind.name(),
             wanted.subject_text(),
         );
         for folder in &self.found {
-            match mark.of_read(folder) {
+            match kind.of_read(folder) {
                 Err(error) => text += &format!("; {error:#}"),
                 Ok(other) if other.subject_text() == wanted.subject_text() => {
                     text += &format!("; {} has a certificate of the same name, but another one", folder.path.display());
@@ -109,7 +109,7 @@ impl OrdererFolder {
     }
 }
 
-impl Mark {
+impl CertificateKind {
     fn name(self) -> &'static str {
         match self {
             Self::Identity => "identity certificate",

@@ -9,7 +9,7 @@ use fabric_channel::{ChannelConfig, go_duration};
 use replica_host::settings::GroupSettings;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, sleep_until};
 
-use super::agreement::{self, Agreement, Stretch};
+use super::agreement::{self, Agreement, BlockRange};
 use super::display::Display;
 use super::fleet::{ChannelStatus, Fleet};
 use super::follower::Follower;
@@ -107,7 +107,7 @@ impl<'a> Scenario<'a> {
             }
             failures.extend(check_load(counts, &in_flight.recorder));
         }
-        let agreement = self.check_agreement(fleet, Stretch { since, height }).await?;
+        let agreement = self.check_agreement(fleet, BlockRange { since, height }).await?;
         if failures.is_empty() {
             display.say(&summary(&agreement, &in_flight.recorder.latencies()));
         }
@@ -209,11 +209,11 @@ impl<'a> Scenario<'a> {
     }
 
     /// Compares the chains of the running nodes.
-    async fn check_agreement(&self, fleet: &Fleet, stretch: Stretch) -> anyhow::Result<Agreement> {
+    async fn check_agreement(&self, fleet: &Fleet, range: BlockRange) -> anyhow::Result<Agreement> {
         let statuses = fleet.statuses(&self.description.channel).await;
         let lives = |name: &str| statuses.iter().any(|status| status.name == name);
         let nodes: Vec<_> = self.endpoints.iter().filter(|(name, _)| lives(name)).cloned().collect();
-        agreement::check(&nodes, &self.factory, self.config, stretch).await
+        agreement::check(&nodes, &self.factory, self.config, range).await
     }
 
     /// Prints what a Fabric client needs to connect.

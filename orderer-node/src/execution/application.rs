@@ -25,7 +25,7 @@ use crate::execution::joined::{JoinedChannel, JoinedChannels};
 use crate::execution::observer::{self, Observer};
 use crate::execution::resubmission::{Resubmissions, merge_left_overs};
 use crate::execution::signer::SigningJob;
-use crate::execution::tentative::Permissions;
+use crate::execution::tentative::TentativePermissions;
 use crate::execution::validator::InForce;
 use crate::fault::Fault;
 
@@ -37,7 +37,7 @@ pub struct Application {
     /// channel name for reuse. This copy is kept to detect changes.
     closings: Closings,
     ahead: Ahead,
-    permissions: Permissions,
+    permissions: TentativePermissions,
     channels: JoinedChannels,
     signing: mpsc::Sender<SigningJob>,
     cut_times: CutTimes,
@@ -100,7 +100,7 @@ impl Application {
             ordering,
             closings: Closings::default(),
             ahead: Ahead::default(),
-            permissions: Permissions::default(),
+            permissions: TentativePermissions::default(),
             channels,
             signing,
             cut_times: CutTimes::default(),
@@ -195,8 +195,7 @@ impl Application {
             channels.remove(&name);
             Ok(())
         };
-        let span = (stretch.opened_at.number, tip);
-        self.catch_up.start_or_refuse(id, &channel.ledger, channel.style, span, refuse)?;
+        self.catch_up.start_or_refuse(id, &channel.ledger, channel.style, stretch.opened_at.number, tip, refuse)?;
         channel.served.note_taken_up(tip.number + 1);
         if let Some(chain) = self.ordering.chain(id) {
             channel.on_config(Arc::clone(chain.config()));

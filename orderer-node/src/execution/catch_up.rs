@@ -128,9 +128,8 @@ impl BlockCatchUp {
     }
 
     /// Makes the ledger of a channel hold every block up to `tip`, the block that this node's state continues from.
-    /// `span` is `(taken_up_at, tip)`. The blocks up to `taken_up_at` were made before this group began to order the
-    /// channel. Returns whether blocks are missing. They are then fetched in the background, and [`Ledger::watch`]
-    /// shows the progress.
+    /// The blocks up to `taken_up_at` were made before this group began to order the channel. Returns whether blocks
+    /// are missing. They are then fetched in the background, and [`Ledger::watch`] shows the progress.
     ///
     /// Call this before the ledger is given the first block after `tip`: from this call on, the ledger holds such
     /// blocks back until the gap is filled. It may be called again with a later tip, even during a fetch. Needs a tokio
@@ -143,9 +142,10 @@ impl BlockCatchUp {
         channel: &ChannelId,
         ledger: &Arc<Ledger>,
         style: SignatureStyle,
-        span: (u64, Tip),
+        taken_up_at: u64,
+        tip: Tip,
     ) -> Result<bool, Fault> {
-        self.start_or_refuse(channel, ledger, style, span, Err)
+        self.start_or_refuse(channel, ledger, style, taken_up_at, tip, Err)
     }
 
     /// Like [`Self::start`], but a fault during the fetch is first passed to `refuse`. That may give up only this
@@ -155,7 +155,8 @@ impl BlockCatchUp {
         channel: &ChannelId,
         ledger: &Arc<Ledger>,
         style: SignatureStyle,
-        (taken_up_at, tip): (u64, Tip),
+        taken_up_at: u64,
+        tip: Tip,
         refuse: impl FnOnce(Fault) -> Result<(), Fault> + Send + 'static,
     ) -> Result<bool, Fault> {
         if ledger.height() == 0 {

@@ -15,7 +15,8 @@ use crate::execution::joined::JoinedChannels;
 pub(crate) fn find(
     body: &Bytes,
     restored: &[Option<EnvelopeDigest>],
-    (rules, channels): (&Rules, &JoinedChannels),
+    rules: &Rules,
+    channels: &JoinedChannels,
 ) -> Vec<Option<EnvelopeDigest>> {
     let mut admitted = Vec::new();
     for command in command::decode(body.clone()).unwrap_or_default() {
@@ -34,9 +35,12 @@ pub(crate) fn find(
 /// verification. Envelopes with an entry in `admitted` were known before. The caller must read `rules` after the
 /// validation, because validation skips envelopes that name an earlier configuration.
 pub(crate) fn remember(
-    (body, commands): (&Bytes, &[Command]),
-    (digests, admitted): (&[EnvelopeDigest], &[Option<EnvelopeDigest>]),
-    (rules, channels): (&Rules, &JoinedChannels),
+    body: &Bytes,
+    commands: &[Command],
+    digests: &[EnvelopeDigest],
+    admitted: &[Option<EnvelopeDigest>],
+    rules: &Rules,
+    channels: &JoinedChannels,
 ) {
     let (mut found, mut verified, mut served) = (digests.iter().zip(admitted), Vec::new(), None);
     for command in commands {

@@ -36,7 +36,8 @@ impl Observer {
     /// digests that the caller already has. The others are computed here, so that the executor need not compute them.
     pub(crate) fn on_request(
         &self,
-        (request, commands): (&Sealed<Request>, &[Command]),
+        request: &Sealed<Request>,
+        commands: &[Command],
         known: &[Option<EnvelopeDigest>],
         is_own: bool,
     ) -> Arc<[EnvelopeDigest]> {

@@ -265,7 +265,7 @@ async fn resubmit_spooled(group: GroupId, destinations: &impl Destinations, spoo
         }
         let mut attempt = match begun.remove(&number) {
             Some(attempt) => attempt,
-            None => match on_disk(spool, (channel.clone(), number), Spool::read).await {
+            None => match on_disk(spool, channel.clone(), number, Spool::read).await {
                 Ok(Some(what)) => Attempt::new(what, true),
                 Ok(None) => {
                     stuck.insert(channel);
@@ -288,7 +288,7 @@ async fn resubmit_spooled(group: GroupId, destinations: &impl Destinations, spoo
             stuck.insert(channel);
             continue;
         }
-        if let Err(error) = on_disk(spool, (channel.clone(), number), Spool::remove).await {
+        if let Err(error) = on_disk(spool, channel.clone(), number, Spool::remove).await {
             tracing::error!(%channel, %error, "cannot delete what the channel has left over, and has taken");
             spool.index.note_fault(&channel, number, Some(error.to_string()));
             stuck.insert(channel);
@@ -320,7 +320,8 @@ async fn or_discarded(attempt: impl Future<Output = bool>, discarded: &Cancellat
 
 async fn on_disk<T: Default + Send + 'static>(
     spool: &Arc<Spool>,
-    (channel, number): (ChannelId, u64),
+    channel: ChannelId,
+    number: u64,
     work: fn(&Spool, &ChannelId, u64) -> Result<T, DiskError>,
 ) -> Result<T, DiskError> {
     let spool = Arc::clone(spool);

@@ -10,9 +10,9 @@ use mod_smart::View;
 /// Caches, per configuration, whether peers require a quorum's signatures. Only then may blocks be signed before they
 /// are decided.
 #[derive(Debug, Default)]
-pub struct Permissions(BTreeMap<ChannelId, (u64, bool)>);
+pub struct TentativePermissions(BTreeMap<ChannelId, (u64, bool)>);
 
-impl Permissions {
+impl TentativePermissions {
     /// May blocks of a channel with this configuration be signed before their decision?
     pub fn may_sign(&mut self, view: &View, config: &ChannelConfig) -> bool {
         let sequence = config.sequence();

@@ -143,7 +143,7 @@ impl BodyValidator {
         requests.iter().map(Sealed::value).try_for_each(|Request { id, body }| {
             self.within(self.verification, |rules| {
                 let channels = self.channels.upgrade().filter(|_| self.verifies_clients());
-                let found = channels.map(|channels| copies::find(body, &[], (rules, &channels)));
+                let found = channels.map(|channels| copies::find(body, &[], rules, &channels));
                 let admitted = Vec::from_iter(found.iter().flatten().map(Option::is_some));
                 rules
                     .admit_with_verified(body, id.client, self.members.as_deref(), (self.verification, &admitted))

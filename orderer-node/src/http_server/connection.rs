@@ -49,14 +49,14 @@ pub(super) async fn serve(
 ) {
     let Some(tls) = tls else {
         let visitor = Visitor { peer, is_tls: false, has_certificate: false };
-        return answer(stream, (visitor, None), router, limits, stop).await;
+        return answer(stream, visitor, None, router, limits, stop).await;
     };
     match stop.run_until_cancelled(tls::accept(stream, tls.config)).await {
         Some(Ok(stream)) => {
             let shown = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
             let certificate = shown.map(|certificate| ClientCertificate(Arc::from(&certificate[..])));
             let visitor = Visitor { peer, is_tls: true, has_certificate: certificate.is_some() };
-            answer(stream, (visitor, certificate), router, limits, stop).await;
+            answer(stream, visitor, certificate, router, limits, stop).await;
         }
         Some(Err(error)) => {
             tracing::debug!(%peer, %error, "no HTTP connection");
@@ -71,7 +71,8 @@ pub(super) async fn serve(
 
 async fn answer<IO>(
     io: IO,
-    (visitor, certificate): (Visitor, Option<ClientCertificate>),
+    visitor: Visitor,
+    certificate: Option<ClientCertificate>,
     router: Router,
     limits: HttpLimits,
     stop: CancellationToken,

@@ -24,7 +24,7 @@ use crate::disk_space::Disks;
 use crate::health::renewal::{Audience, Credential, WatchedCertificate};
 use crate::http_server::{HttpLimits, HttpServer, HttpTls};
 use crate::operations;
-use crate::operations::{LogSpec, NodeObserver, Operations, Surroundings, Version, certificate_expiry, version};
+use crate::operations::{LogSpec, MonitoredResources, NodeObserver, Operations, Version, certificate_expiry, version};
 use crate::runtime::begin_start_step;
 use crate::status::NodeStatus;
 use crate::tasks::spawn;
@@ -187,13 +187,13 @@ fn observer(
         }
     }
     warn_of_ends(&certificates, config.certificate_expiry_warning);
-    let surroundings = Surroundings {
+    let resources = MonitoredResources {
         data_dir: config.data_dir.clone(),
         journal_dir: config.journal_dir.clone(),
-        disk_free_min_bytes: Surroundings::DISK_FREE_MIN_BYTES,
+        disk_free_min_bytes: MonitoredResources::DISK_FREE_MIN_BYTES,
         certificates,
     };
-    Ok(Arc::new(NodeObserver::new(status, surroundings)))
+    Ok(Arc::new(NodeObserver::new(status, resources)))
 }
 
 /// Logs certificates that have expired or soon will. The metrics show this continuously.

@@ -5,7 +5,7 @@ use serde::Serialize;
 
 use super::health;
 use super::health::FailedCheck;
-use super::readiness::Question;
+use super::readiness::ReadinessQuery;
 use super::report::{Participation, certificate_ends, participation, rfc3339};
 use super::snapshot::Snapshot;
 use crate::disk_space::DiskSpace;
@@ -16,7 +16,7 @@ pub(super) const PAGE: &str = include_str!("page.html");
 
 /// The content of `status.json`, which the status page shows.
 #[derive(Serialize)]
-pub(super) struct Told {
+pub(super) struct PageContent {
     time: String,
     uptime_s: u64,
     failed_checks: Vec<FailedCheck>,
@@ -34,14 +34,14 @@ pub(super) struct Told {
 }
 
 /// Builds the content of `status.json` from a snapshot of the node.
-pub(super) fn told(snapshot: Snapshot) -> Told {
-    let (is_ready, components) = Question::Any.answer(&snapshot);
-    Told {
+pub(super) fn content(snapshot: Snapshot) -> PageContent {
+    let (is_ready, components) = ReadinessQuery::Any.answer(&snapshot);
+    PageContent {
         time: rfc3339(snapshot.time),
         uptime_s: snapshot.time.duration_since(snapshot.started).unwrap_or_default().as_secs(),
         failed_checks: health(&snapshot),
         is_ready,
-        is_fully_ready: is_ready && Question::All.answer(&snapshot).0,
+        is_fully_ready: is_ready && ReadinessQuery::All.answer(&snapshot).0,
         components,
         participation: participation(&snapshot),
         certificates: certificate_ends(&snapshot),

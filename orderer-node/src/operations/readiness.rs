@@ -12,7 +12,7 @@ use crate::status::{Component, GroupReport, Omission, OrderingReport, ServiceRep
 
 /// What a request to `/readyz` asks, according to its query string.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Question {
+pub(super) enum ReadinessQuery {
     /// No parameter: may a load balancer send clients to this node?
     Any,
     /// `?all`: does the node serve or follow all its channels, with nothing left for the operator to do?
@@ -21,7 +21,7 @@ pub(super) enum Question {
     Channels(BTreeSet<String>),
 }
 
-impl Question {
+impl ReadinessQuery {
     /// Parses the query string of `/readyz`. Unknown parameters are ignored. Nothing is URL-decoded, because channel
     /// names have no characters that need escaping.
     pub(super) fn of(query: &str) -> Self {
@@ -55,7 +55,7 @@ impl Question {
                 parts.push(not_joined(CHANNELS.to_owned(), NO_CHANNEL));
             }
             Self::Any => {
-                return (token(snapshot).is_none_or(|it| it.ready) && is_of_use(&node.services, refused), parts);
+                return (token(snapshot).is_none_or(|it| it.ready) && may_take_clients(&node.services, refused), parts);
             }
             // A node without channels fails `?all`. Otherwise one that has lost its disk would pass, since it has no
             // channel that could be unready.
@@ -89,7 +89,7 @@ fn is_set(query: &str, flag: &str) -> bool {
 /// The readiness of each part of the node, with reasons, as `/readyz` lists it.
 #[must_use]
 pub fn readiness(snapshot: &Snapshot) -> Vec<Component> {
-    Question::Any.answer(snapshot).1
+    ReadinessQuery::Any.answer(snapshot).1
 }
 
 /// The components that `/readyz` starts from, whatever it is asked: the disk, the HSM, each group and each channel.
@@ -132,7 +132,7 @@ pub(super) fn needs(snapshot: &Snapshot, query: &str) -> Vec<Component> {
 /// unready are always included. A StatsD server would otherwise keep their last value beyond the restart that has cured
 /// them.
 pub(super) fn full_readiness(snapshot: &Snapshot) -> Vec<Component> {
-    let (_, mut parts) = Question::All.answer(snapshot);
+    let (_, mut parts) = ReadinessQuery::All.answer(snapshot);
     for name in [CHANGES, CHANNELS] {
         if parts.iter().all(|part| part.component != name) {
             parts.push(Component::new(name.to_owned(), Vec::new()));
@@ -156,7 +156,7 @@ fn add_to_channels<'a>(parts: &mut Vec<Component>, reasons: impl Iterator<Item =
 /// Whether a load balancer should send clients here. Not while the node is still coming back into any channel, so that
 /// a rolling restart waits for it. A channel whose peers have `refused` this node's TLS certificate does not count,
 /// although the node orders it. That halts a rolling restart too: after the last such node, peers would get no blocks.
-fn is_of_use(services: &[ServiceReport], refused: &BTreeMap<String, String>) -> bool {
+fn may_take_clients(services: &[ServiceReport], refused: &BTreeMap<String, String>) -> bool {
     let has_clients = |service: &ServiceReport| service.takes_envelopes() && !refused.contains_key(&service.channel);
     let has_work = services.iter().any(has_clients) || services.iter().all(ServiceReport::is_of_plain_follower);
     has_work && !services.iter().any(|service| service.is_returning)

@@ -14,7 +14,7 @@ use serde::Serialize;
 use tokio::net::UnixListener;
 
 use super::readiness;
-use super::readiness::Question;
+use super::readiness::ReadinessQuery;
 use super::snapshot::{NodeObserver, Observed as _, Snapshot};
 use crate::channel_table::info::{ChannelStatus, ConsensusRelation};
 use crate::status::CertificateEnd;
@@ -69,7 +69,7 @@ async fn on_readyz(State(snapshots): State<Reporter<Snapshot>>, uri: Uri) -> (St
         Ok(snapshot) => snapshot,
         Err(error) => return (StatusCode::CONFLICT, format!("{error}\n")),
     };
-    let (is_ready, parts) = Question::of(uri.query().unwrap_or_default()).answer(&snapshot);
+    let (is_ready, parts) = ReadinessQuery::of(uri.query().unwrap_or_default()).answer(&snapshot);
     let reasons = parts.iter().flat_map(|part| part.reasons.iter().map(|why| format!("{}: {why}\n", part.component)));
     (if is_ready { StatusCode::OK } else { StatusCode::CONFLICT }, reasons.collect())
 }

@@ -15,7 +15,7 @@ use tokio::sync::watch;
 
 use super::endpoint::Operations;
 use super::health::FailedCheck;
-use super::readiness::{Question, needs};
+use super::readiness::{ReadinessQuery, needs};
 use super::report::rfc3339;
 use super::snapshot::Snapshot;
 use super::{health, metrics, page};
@@ -88,7 +88,7 @@ async fn on_healthz(snapshots: Snapshots) -> Result<Response, NoReport> {
 
 async fn on_readyz(snapshots: Snapshots, uri: Uri) -> Result<Response, NoReport> {
     let snapshot = snapshots.report().await?;
-    let (is_ready, components) = Question::of(uri.query().unwrap_or_default()).answer(&snapshot);
+    let (is_ready, components) = ReadinessQuery::of(uri.query().unwrap_or_default()).answer(&snapshot);
     let (code, status) = verdict(is_ready);
     Ok(uncached((code, Json(Readiness { status, time: rfc3339(snapshot.time), components }))))
 }
@@ -105,18 +105,18 @@ async fn on_ok_to_stop(snapshots: Snapshots, uri: Uri) -> Result<Response, NoRep
 /// Answers `/version`. As in Fabric, any method other than GET gets 400.
 async fn on_version(State(operations): State<Operations>, method: Method) -> Response {
     #[derive(Serialize)]
-    struct Told {
+    struct VersionAnswer {
         #[serde(rename = "CommitSHA", skip_serializing_if = "Option::is_none")]
         commit: Option<String>,
         #[serde(rename = "Version")]
         version: String,
     }
     if method != Method::GET {
-        let told = serde_json::json!({ "Error": format!("invalid request method: {method}") });
-        return (StatusCode::BAD_REQUEST, Json(told)).into_response();
+        let answer = serde_json::json!({ "Error": format!("invalid request method: {method}") });
+        return (StatusCode::BAD_REQUEST, Json(answer)).into_response();
     }
     let version = operations.version;
-    Json(Told { commit: version.commit, version: version.version }).into_response()
+    Json(VersionAnswer { commit: version.commit, version: version.version }).into_response()
 }
 
 async fn on_logspec(State(operations): State<Operations>, request: Request<Body>) -> Response {
@@ -144,7 +144,7 @@ async fn on_metrics(snapshots: Snapshots) -> Result<Response, NoReport> {
 }
 
 async fn on_status(snapshots: Snapshots) -> Result<Response, NoReport> {
-    Ok(uncached(Json(page::told(snapshots.report().await?))))
+    Ok(uncached(Json(page::content(snapshots.report().await?))))
 }
 
 /// Serves the status page, which is one self-contained file. The content security policy forbids loading anything else.

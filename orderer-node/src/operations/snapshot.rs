@@ -93,7 +93,7 @@ pub trait Observed: Send + Sync + 'static {
 
 /// The folders and certificates of a node that the operations endpoint monitors.
 #[derive(Clone, Debug)]
-pub struct Surroundings {
+pub struct MonitoredResources {
     /// The data folder, which holds the ledgers.
     pub data_dir: PathBuf,
     /// The folder of the journals, if they are not in `data_dir`.
@@ -107,11 +107,11 @@ pub struct Surroundings {
 /// Takes the snapshots of a running node.
 pub(crate) struct NodeObserver {
     status: NodeStatus,
-    surroundings: Surroundings,
+    resources: MonitoredResources,
     started: SystemTime,
 }
 
-impl Surroundings {
+impl MonitoredResources {
     /// The value of `disk_free_min_bytes` with which nodes and frontends run. No setting changes it.
     pub const DISK_FREE_MIN_BYTES: u64 = 1 << 30;
 
@@ -141,13 +141,13 @@ impl Surroundings {
 
 impl NodeObserver {
     /// Creates the observer. The time of this call counts as the node's start.
-    pub(crate) fn new(status: NodeStatus, surroundings: Surroundings) -> Self {
-        Self { status, surroundings, started: SystemTime::now() }
+    pub(crate) fn new(status: NodeStatus, resources: MonitoredResources) -> Self {
+        Self { status, resources, started: SystemTime::now() }
     }
 
     /// The certificates that the node uses at present, after any renewals.
     pub(crate) fn certificates(&self) -> Vec<WatchedCertificate> {
-        self.status.health.renewals.renewed(&self.surroundings.certificates)
+        self.status.health.renewals.renewed(&self.resources.certificates)
     }
 
     fn consenter_certificates(&self) -> Vec<ConsenterCertificate> {
@@ -174,7 +174,7 @@ impl Observed for NodeObserver {
     fn snapshot(&self) -> Snapshot {
         let services = self.status.health.services();
         let mut node = self.status.node_report(&services);
-        node.disk_fault = node.disk_fault.or_else(|| self.surroundings.disk_fault());
+        node.disk_fault = node.disk_fault.or_else(|| self.resources.disk_fault());
         Snapshot {
             time: SystemTime::now(),
             started: self.started,
@@ -183,12 +183,12 @@ impl Observed for NodeObserver {
             node,
             measurements: Measurements::of(&self.status),
             certificates: self.certificates(),
-            disk: self.surroundings.disk(),
-            journal_disk: self.surroundings.journal_disk(),
+            disk: self.resources.disk(),
+            journal_disk: self.resources.journal_disk(),
             process: ProcessFigures::own(),
             // `Operations::reporter` fills in the log's counts.
             log: LogCounts::default(),
-            disk_free_min_bytes: self.surroundings.disk_free_min_bytes,
+            disk_free_min_bytes: self.resources.disk_free_min_bytes,
         }
     }
 }
@@ -210,7 +210,7 @@ mod tests {
     fn a_data_folder_that_is_gone_is_a_fault_and_a_journal_folder_that_is_not_made_yet_is_none() {
         let fault = |data_dir: &str, journal_dir: &str| {
             let (data_dir, journal_dir) = (data_dir.into(), Some(journal_dir.into()));
-            Surroundings { data_dir, journal_dir, disk_free_min_bytes: 0, certificates: Vec::new() }.disk_fault()
+            MonitoredResources { data_dir, journal_dir, disk_free_min_bytes: 0, certificates: Vec::new() }.disk_fault()
         };
         assert!(fault("gone", ".").is_some() && fault(".", "gone").is_none());
     }
@@ -222,12 +222,13 @@ mod tests {
             |own: ProcessFigures| own.open_files < own.open_files_max && own.resident_bytes < own.virtual_bytes;
         assert!(ProcessFigures::own().is_some_and(has_space));
         let certificates = Vec::new();
-        let here = Surroundings { data_dir: ".".into(), journal_dir: None, disk_free_min_bytes: 0, certificates };
+        let here = MonitoredResources { data_dir: ".".into(), journal_dir: None, disk_free_min_bytes: 0, certificates };
         assert!(here.disk().is_some_and(|disk| disk.total_bytes > disk.free_bytes && disk.total_bytes > 1 << 20));
-        let journal_at = |dir: &str| Surroundings { journal_dir: Some(dir.into()), ..here.clone() }.journal_disk();
+        let journal_at =
+            |dir: &str| MonitoredResources { journal_dir: Some(dir.into()), ..here.clone() }.journal_disk();
         assert_eq!((here.journal_disk(), journal_at("."), journal_at("no such folder")), (None, None, None));
         assert!(journal_at("/proc").is_some(), "another file system");
-        let nowhere = Surroundings { data_dir: "no such folder".into(), ..here };
+        let nowhere = MonitoredResources { data_dir: "no such folder".into(), ..here };
         assert_eq!(nowhere.disk(), None);
     }
 }

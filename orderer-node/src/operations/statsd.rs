@@ -23,15 +23,15 @@ use crate::config::{Statsd, StatsdNetwork};
 pub async fn push(settings: Statsd, operations: Operations, stop: CancellationToken) {
     let (snapshots, mut ticks) = (operations.reporter(), tokio::time::interval(settings.write_interval));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let (mut told, mut connection, mut is_failing) = (Told::default(), None, false);
+    let (mut last_report, mut connection, mut is_failing) = (LastReport::default(), None, false);
     loop {
         tokio::select! {
             () = stop.cancelled() => return,
             _ = ticks.tick() => {}
         }
         let lines = match snapshots.report().await {
-            Ok(snapshot) => told.lines(&metrics::families(&snapshot), &settings.prefix),
-            Err(_) => told.lines_without_report(&settings.prefix),
+            Ok(snapshot) => last_report.lines(&metrics::families(&snapshot), &settings.prefix),
+            Err(_) => last_report.lines_without_report(&settings.prefix),
         };
         let sent = timeout(settings.write_interval, send(&settings, &mut connection, &lines)).await;
         let sent = sent.unwrap_or_else(|_| Err(std::io::ErrorKind::TimedOut.into()));
@@ -99,14 +99,14 @@ fn dotted(prefix: &str) -> String {
 
 /// What has been sent to the StatsD server, as far as the next report depends on it.
 #[derive(Debug, Default)]
-struct Told {
+struct LastReport {
     /// The last value of each counter, from which the next increment is computed.
     counters: BTreeMap<String, f64>,
     /// The series of the gauges in [`ASSURANCES`] that were last sent, each with the value to send once it disappears.
     assurances: BTreeMap<String, u8>,
 }
 
-impl Told {
+impl LastReport {
     /// The StatsD lines for the current metrics, each with its newline. Records what they report for the next call.
     fn lines(&mut self, families: &Families, prefix: &str) -> Vec<String> {
         let prefix = dotted(prefix);
@@ -239,11 +239,11 @@ mod tests {
 
     #[test]
     fn a_channel_that_is_no_longer_served_does_not_stay_open() {
-        let (mut told, mut families) = (Told::default(), Families::default());
+        let (mut last_report, mut families) = (LastReport::default(), Families::default());
         families.gauge("ordering_channel_open", "", [Sample::new(1).label("channel", "a")]);
-        assert_eq!(told.lines(&families, "net"), ["net.ordering.channel_open.a:1|g\n"]);
-        assert_eq!(told.lines(&Families::default(), "net"), ["net.ordering.channel_open.a:0|g\n"]);
-        assert!(told.lines(&Families::default(), "net").is_empty());
+        assert_eq!(last_report.lines(&families, "net"), ["net.ordering.channel_open.a:1|g\n"]);
+        assert_eq!(last_report.lines(&Families::default(), "net"), ["net.ordering.channel_open.a:0|g\n"]);
+        assert!(last_report.lines(&Families::default(), "net").is_empty());
     }
 
     #[test]

@@ -111,7 +111,7 @@ impl<W: AsyncWrite + Unpin> ReaderSession<'_, W> {
         reading: impl FnOnce(&Ledger) -> Result<T, LedgerError> + Send + 'static,
     ) -> Result<T, SessionEnd> {
         let (caller, joined) = (Arc::clone(&self.caller), self.host.channels.get(channel));
-        let permitted = off_task(Arc::clone(&self.turns), move || {
+        let permitted = on_blocking_thread(Arc::clone(&self.turns), move || {
             let Some(joined) = joined else { return Ok(Err("it is not joined".to_owned())) };
             if let Err(why) = check(&caller, &joined) {
                 return Ok(Err(why));
@@ -212,7 +212,7 @@ fn disk_read_permits_of(caller: &Caller) -> Arc<Semaphore> {
 
 /// Runs `reading` on a blocking thread, with a permit from `turns`. That thread holds the permit, because it keeps
 /// running after the connection has ended.
-async fn off_task<T: Send + 'static>(
+async fn on_blocking_thread<T: Send + 'static>(
     turns: Arc<Semaphore>,
     reading: impl FnOnce() -> Result<T, LedgerError> + Send + 'static,
 ) -> Result<T, SessionEnd> {
@@ -266,17 +266,17 @@ mod tests {
         let [busy, other] = [0, 1].map(|member| Caller::Tls(world.tls[member].certificate().clone()));
         let begin_read = |_| {
             let (done, disk) = std::sync::mpsc::channel::<()>();
-            assert!(off_task(disk_read_permits_of(&busy), move || Ok(disk.recv())).now_or_never().is_none());
+            assert!(on_blocking_thread(disk_read_permits_of(&busy), move || Ok(disk.recv())).now_or_never().is_none());
             done
         };
         let reads: Vec<_> = (0..2 * READS_PER_KEY_MAX).map(begin_read).collect();
         assert_eq!(reads.iter().filter(|done| done.send(()).is_ok()).count(), READS_PER_KEY_MAX);
-        timeout(DEADLINE, off_task(disk_read_permits_of(&busy), || Ok(()))).await.unwrap().unwrap();
+        timeout(DEADLINE, on_blocking_thread(disk_read_permits_of(&busy), || Ok(()))).await.unwrap().unwrap();
 
         let _all = timeout(DEADLINE, disk_read_permits_of(&busy).acquire_many_owned(READS_PER_KEY_MAX as u32))
             .await
             .unwrap()
             .unwrap();
-        timeout(DEADLINE, off_task(disk_read_permits_of(&other), || Ok(()))).await.unwrap().unwrap();
+        timeout(DEADLINE, on_blocking_thread(disk_read_permits_of(&other), || Ok(()))).await.unwrap().unwrap();
     }
 }

@@ -7,7 +7,7 @@ use frontend_shim::links::frame::{CHANNELS_MAX, Hello, Opened, Statement, VERSIO
 use replica_host::tls::{ConnectionBinding, Spki};
 
 use super::host::{Caller, SessionHost};
-use super::rights::{Claim, Reader};
+use super::rights::{FrontendClaim, Reader};
 use crate::execution::joined::JoinedChannel;
 use crate::tasks::aside;
 
@@ -35,7 +35,7 @@ impl SessionHost {
             return Err("the credential's certificate is not the one of this connection".to_owned());
         }
         let statement = connection.map(|connection| Statement::new(connection, &hello.credential.certificate));
-        let claim = Claim { bodies: hello.bodies, proof: hello.proof.clone().zip(statement) };
+        let claim = FrontendClaim { bodies: hello.bodies, proof: hello.proof.clone().zip(statement) };
         let reader = Reader::new(self, caller, Some(claim)).map_err(|error| error.to_string())?;
         // Check the caller's rights without blocking the runtime's other tasks. That can take long, because an invalid
         // proof of identity is verified once for each channel.

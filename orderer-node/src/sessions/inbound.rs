@@ -140,7 +140,7 @@ impl Session {
             match host.take(&permit, sender, request).await {
                 Err(NotTaken::Body(Objection::Ahead { channel, sequence })) => {
                     drop(permit);
-                    host.take_once_config_in_force(&work, sender, bytes, &waiting, (channel, sequence)).await;
+                    host.take_once_config_in_force(&work, sender, bytes, &waiting, channel, sequence).await;
                 }
                 Err(reason) => host.on_refused(sender.frontend, &reason),
                 Ok(()) => {}

@@ -49,7 +49,7 @@ impl SessionHost {
             // Envelopes that clients have also sent straight to this node need not be verified twice. Look for them
             // only if the embedded frontend has clients.
             let may_be_copies = !sender.is_ours && observer.active().is_some();
-            let found = may_be_copies.then(|| copies::find(body, restored, (&validator.rules(), &channels)));
+            let found = may_be_copies.then(|| copies::find(body, restored, &validator.rules(), &channels));
             let admitted = found.as_deref().unwrap_or(restored);
             let commands = if sender.is_ours {
                 validator.validate_verified(body, id.client)
@@ -65,9 +65,9 @@ impl SessionHost {
             if !commands.iter().all(|command| rules.can_carry(command, |id| departures.has(id, group), passes_on)) {
                 return Ok(None);
             }
-            let digests = observer.on_request((&request, &commands), admitted, sender.is_ours);
+            let digests = observer.on_request(&request, &commands, admitted, sender.is_ours);
             if may_be_copies && validator.verifies_clients() {
-                copies::remember((body, &commands), (&digests, admitted), (&rules, &channels));
+                copies::remember(body, &commands, &digests, admitted, &rules, &channels);
             }
             Ok::<_, NotTaken>(Some(request))
         };
@@ -87,7 +87,8 @@ impl SessionHost {
         sender: Sender,
         bytes: Bytes,
         waiting: &WaitingRoom,
-        (channel, sequence): (ChannelId, u64),
+        channel: ChannelId,
+        sequence: u64,
     ) {
         let Some(_place) = waiting.enter(bytes.len()) else { return };
         if !self.validator.wait_for(&channel, sequence).await {

@@ -23,7 +23,8 @@ pub(super) async fn refuse<W: AsyncWrite + Unpin>(
 pub(super) async fn write_all<W: AsyncWrite + Unpin>(
     mut writer: FrameWriter<W>,
     first: Bytes,
-    (mut answers, mut pushes): (mpsc::Receiver<Bytes>, mpsc::Receiver<Bytes>),
+    mut answers: mpsc::Receiver<Bytes>,
+    mut pushes: mpsc::Receiver<Bytes>,
     mut refusal: watch::Receiver<Option<String>>,
 ) -> Result<(), SessionEnd> {
     writer.write_frame(first).await?;

@@ -79,7 +79,7 @@ pub(super) enum Refusal {
 
 /// Whether a frontend's first message asks for block bodies, and the proof of identity that comes with it.
 #[derive(Debug)]
-pub(super) struct Claim {
+pub(super) struct FrontendClaim {
     pub(super) bodies: Bodies,
     /// The frontend's proof of its enrolment identity, and the statement that the proof must sign. This node has
     /// computed the statement for this connection.
@@ -89,9 +89,9 @@ pub(super) struct Claim {
 /// A frontend or node at the other end of a connection, with all that determines which channels it may read.
 #[derive(Debug)]
 pub(crate) struct Reader {
-    who: Who,
+    location: Location,
     /// What the caller's first message claims as a frontend. `None` for a node that fetches blocks as a consenter.
-    claim: Option<Claim>,
+    claim: Option<FrontendClaim>,
     timing: Timing,
     /// The caller's replica id, if it connected with the current TLS key of a member.
     replica: Option<ReplicaId>,
@@ -112,7 +112,7 @@ enum Grant {
 }
 
 #[derive(Debug)]
-enum Who {
+enum Location {
     /// The frontend embedded in this process.
     Ours,
     Other(Remote),
@@ -135,19 +135,19 @@ impl Reader {
     ///
     /// # Errors
     /// The certificate's public key cannot be read.
-    pub(super) fn new(host: &SessionHost, caller: &Caller, claim: Option<Claim>) -> Result<Self, TlsError> {
-        let (who, replica) = match caller {
-            Caller::Embedded => (Who::Ours, Some(host.me)),
+    pub(super) fn new(host: &SessionHost, caller: &Caller, claim: Option<FrontendClaim>) -> Result<Self, TlsError> {
+        let (location, replica) = match caller {
+            Caller::Embedded => (Location::Ours, Some(host.me)),
             Caller::Tls(certificate) => {
                 let Remote { key, certificate, .. } = Remote::showing(certificate)?;
                 let member = host.member_of_key(&key).map(|member| member.pinned_key().clone());
                 let names = |config: &Arc<ChannelConfig>| config.consenters().iter().any(|it| has_tls_key(it, &key));
                 let was_named = member.is_some() && host.newest_configs().iter().any(names);
                 let replica = host.replica_of_key(&key).filter(|_| was_named);
-                (Who::Other(Remote { key, certificate, member, was_named }), replica)
+                (Location::Other(Remote { key, certificate, member, was_named }), replica)
             }
         };
-        Ok(Self { who, claim, timing: host.timing.clone(), replica, cached: Mutex::default() })
+        Ok(Self { location, claim, timing: host.timing.clone(), replica, cached: Mutex::default() })
     }
 
     pub(super) const fn replica(&self) -> Option<ReplicaId> {
@@ -156,12 +156,12 @@ impl Reader {
 
     /// Whether the caller is the embedded frontend.
     pub(super) const fn is_ours(&self) -> bool {
-        matches!(self.who, Who::Ours)
+        matches!(self.location, Location::Ours)
     }
 
     /// Whether the caller is a member of the group.
     pub(super) const fn is_member(&self) -> bool {
-        matches!(self.who, Who::Ours | Who::Other(Remote { member: Some(_), .. }))
+        matches!(self.location, Location::Ours | Location::Other(Remote { member: Some(_), .. }))
     }
 
     /// Whether the caller's first message asked for block bodies. Such a caller needs the rights of a frontend, even if
@@ -197,7 +197,7 @@ impl Reader {
     /// Checks whether the caller is a consenter or a frontend under `config`, by the table in the module's
     /// documentation.
     fn grant_under(&self, config: &ChannelConfig) -> Result<Grant, Refusal> {
-        let Who::Other(remote) = &self.who else { return Ok(Grant::Consenter) };
+        let Location::Other(remote) = &self.location else { return Ok(Grant::Consenter) };
         let is_consenter = remote.is_consenter(config);
         if is_consenter && !self.wants_bodies() {
             return Ok(Grant::Consenter);
@@ -305,7 +305,7 @@ impl SessionHost {
     /// organisations that issued the caller's certificate. Because it is the whole set, an organisation that lists
     /// another's authority as its own does not get its frontends counted together with the other's.
     pub(super) fn sponsor_of(&self, reader: &Reader) -> Sponsor {
-        let Who::Other(Remote { certificate, member, .. }) = &reader.who else { return Sponsor::named([""]) };
+        let Location::Other(Remote { certificate, member, .. }) = &reader.location else { return Sponsor::named([""]) };
         if let Some(key) = member {
             return Sponsor::named([key]);
         }

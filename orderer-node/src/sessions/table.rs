@@ -76,13 +76,14 @@ impl SessionTable {
     /// answers.
     pub(super) fn insert_with<T>(
         &self,
-        (frontend, owner): (FrontendId, Spki),
+        frontend: FrontendId,
+        owner: Spki,
         answers: mpsc::Sender<Bytes>,
-        sit: impl FnOnce() -> T,
+        end_earlier: impl FnOnce() -> T,
     ) -> T {
         let mut table = self.lock();
         table.entry(frontend).or_default().insert(owner, answers);
-        sit()
+        end_earlier()
     }
 
     /// Removes the session whose queue is `answers`, unless a later session has replaced it.
@@ -111,7 +112,7 @@ mod tests {
 
     fn session(table: &SessionTable, key: u8) -> (mpsc::Sender<Bytes>, mpsc::Receiver<Bytes>) {
         let (answers, queue) = mpsc::channel(8);
-        table.insert_with((FRONTEND, Spki::from_der(Bytes::copy_from_slice(&[key]))), answers.clone(), || ());
+        table.insert_with(FRONTEND, Spki::from_der(Bytes::copy_from_slice(&[key])), answers.clone(), || ());
         (answers, queue)
     }
 

@@ -10,7 +10,7 @@ use fabric_proto::{ChannelId, Envelope};
 use prost::Message as _;
 use tokio::time::timeout;
 
-use super::super::agreement::{self, Agreement, Stretch};
+use super::super::agreement::{self, Agreement, BlockRange};
 use super::super::follower::Follower;
 use super::served::Served;
 use super::{fabric, reason};
@@ -160,13 +160,13 @@ async fn equal_chains_agree_and_spoiled_ones_do_not() {
     let node = |name: &str, served: &Served| (name.to_owned(), served.endpoint());
     let equal = [node("o1", &one), node("o2", &two)];
     for (since, blocks) in [(1, 4), (3, 2), (5, 0)] {
-        let stretch = Stretch { since, height: 5 };
-        let agreement = agreement::check(&equal, &one.factory, &one.config, stretch).await.unwrap();
+        let range = BlockRange { since, height: 5 };
+        let agreement = agreement::check(&equal, &one.factory, &one.config, range).await.unwrap();
         assert_eq!(agreement, Agreement { nodes: 2, blocks, envelopes: blocks * 10 });
     }
     let unequal = [node("o1", &one), node("o3", &three)];
-    let stretch = Stretch { since: 1, height: 5 };
-    let error = reason(agreement::check(&unequal, &one.factory, &one.config, stretch).await);
+    let range = BlockRange { since: 1, height: 5 };
+    let error = reason(agreement::check(&unequal, &one.factory, &one.config, range).await);
     assert!(error.starts_with("the chain of o3: ") && error.contains('3'), "{error}");
     // Two chains that are each in order, and differ.
     let fork = Served::start();
@@ -176,7 +176,7 @@ async fn equal_chains_agree_and_spoiled_ones_do_not() {
         assert_eq!(answer.answer().await.unwrap().status, Status::Success);
     }
     let forked = [node("o1", &one), node("o4", &fork)];
-    let stretch = Stretch { since: 5, height: 5 };
-    let error = reason(agreement::check(&forked, &one.factory, &one.config, stretch).await);
+    let range = BlockRange { since: 5, height: 5 };
+    let error = reason(agreement::check(&forked, &one.factory, &one.config, range).await);
     assert!(error.starts_with("the chains differ: the header hash of block 1 is "), "{error}");
 }

@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 
 /// Owns the timer thread, which ends when this is dropped.
 #[derive(Debug)]
-pub(super) struct Alarm(Arc<Shared>);
+pub(super) struct PreciseTimer(Arc<Shared>);
 
 #[derive(Debug, Default)]
 struct Shared {
@@ -34,7 +34,7 @@ struct Waiting {
     waker: oneshot::Sender<()>,
 }
 
-impl Alarm {
+impl PreciseTimer {
     /// Starts the thread.
     ///
     /// # Errors
@@ -70,7 +70,7 @@ impl Alarm {
     }
 }
 
-impl Drop for Alarm {
+impl Drop for PreciseTimer {
     fn drop(&mut self) {
         self.0.lock().is_over = true;
         self.0.changed.notify_one();
@@ -133,7 +133,7 @@ mod tests {
 
     #[tokio::test]
     async fn it_rings_never_early_and_in_order_whatever_the_order_of_asking() {
-        let (alarm, now) = (Alarm::start().unwrap(), Instant::now());
+        let (alarm, now) = (PreciseTimer::start().unwrap(), Instant::now());
         let at = |ms: u64| now + Duration::from_micros(ms * 1_000 + 300);
         let [mut distant, mut second, mut first, third] = [3_600_000, 20, 10, 30].map(|ms| {
             let (waker, rings) = oneshot::channel();
@@ -153,7 +153,7 @@ mod tests {
 
     #[tokio::test]
     async fn who_has_gone_is_not_missed() {
-        let alarm = Alarm::start().unwrap();
+        let alarm = PreciseTimer::start().unwrap();
         let soon = Instant::now() + Duration::from_millis(20);
         drop(tokio::time::timeout(Duration::from_millis(1), alarm.wait(soon)).await);
         alarm.wait(soon + Duration::from_millis(5)).await;

@@ -15,7 +15,7 @@ pub(super) struct Line {
 
 #[derive(Debug)]
 struct State {
-    noise: Noise,
+    noise: SplitMix64,
     /// When the last byte queued so far will have been sent.
     free_at: Option<Instant>,
 }
@@ -23,7 +23,7 @@ struct State {
 impl Line {
     /// Creates a line whose delay is constant if `delay` has no deviation. `seed` makes the jitter repeatable.
     pub(super) fn new(delay: OneWay, bytes_per_s: Option<f64>, seed: u64) -> Self {
-        Self { delay, bytes_per_s, state: Mutex::new(State { noise: Noise::new(seed), free_at: None }) }
+        Self { delay, bytes_per_s, state: Mutex::new(State { noise: SplitMix64::new(seed), free_at: None }) }
     }
 
     /// The mean delay.
@@ -53,9 +53,9 @@ impl Line {
 
 /// A seeded pseudo-random generator, `SplitMix64`.
 #[derive(Debug)]
-struct Noise(u64);
+struct SplitMix64(u64);
 
-impl Noise {
+impl SplitMix64 {
     const fn new(seed: u64) -> Self {
         Self(seed)
     }

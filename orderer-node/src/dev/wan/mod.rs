@@ -16,7 +16,7 @@ use std::sync::Arc;
 use anyhow::{Context as _, bail, ensure};
 use clap::{Args, ValueEnum};
 
-use self::alarm::Alarm;
+use self::alarm::PreciseTimer;
 use self::line::Line;
 use self::matrix::{Matrix, OneWay};
 use self::relay::{Relay, Route};
@@ -111,7 +111,7 @@ impl WanOptions {
         placed: &mut [Placed<'_>],
         targets: &[(String, SocketAddr)],
     ) -> anyhow::Result<Vec<Relay>> {
-        let alarm = Arc::new(Alarm::start()?);
+        let alarm = Arc::new(PreciseTimer::start()?);
         let bytes_per_s = self.wan_mbps.map(|mbps| f64::from(mbps) * 1e6 / 8.0);
         let places: Vec<usize> = placed.iter().map(|process| process.place).collect();
         let mut lines: BTreeMap<(usize, usize), Arc<Line>> = BTreeMap::new();

@@ -10,7 +10,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use super::alarm::Alarm;
+use super::alarm::PreciseTimer;
 use super::line::Line;
 
 /// The connection is broken, and both ends must be reset.
@@ -37,8 +37,9 @@ enum InTransit {
 pub(super) async fn carry(
     near: impl AsyncRead + Unpin,
     far: impl AsyncWrite + Unpin,
-    (line, back): (&Line, &Line),
-    alarm: &Alarm,
+    line: &Line,
+    back: &Line,
+    alarm: &PreciseTimer,
     not_before: Instant,
 ) -> Result<(), Broken> {
     let (sender, receiver) = unbounded_channel();
@@ -84,7 +85,7 @@ async fn take(
 async fn give(
     mut far: impl AsyncWrite + Unpin,
     mut receiver: UnboundedReceiver<(Instant, InTransit)>,
-    alarm: &Alarm,
+    alarm: &PreciseTimer,
     back: &Line,
 ) -> Result<(), Broken> {
     while let Some((at, in_transit)) = receiver.recv().await {
@@ -126,7 +127,7 @@ mod tests {
 
     #[tokio::test]
     async fn order_is_kept_under_jitter_and_the_end_comes_last() {
-        let (alarm, line) = (Alarm::start().unwrap(), line(DELAY, None));
+        let (alarm, line) = (PreciseTimer::start().unwrap(), line(DELAY, None));
         let ((mut client, near), (far, mut server)) = (duplex(1 << 16), duplex(1 << 16));
         let sending = async {
             for number in 0..200_u8 {
@@ -140,7 +141,7 @@ mod tests {
             server.read_to_end(&mut all).await.unwrap();
             all
         };
-        let all = async { tokio::join!(sending, carry(near, far, (&line, &line), &alarm, Instant::now()), receiving) };
+        let all = async { tokio::join!(sending, carry(near, far, &line, &line, &alarm, Instant::now()), receiving) };
         let ((), carried, all) = timeout(DEADLINE, all).await.unwrap();
         assert_eq!(carried, Ok(()));
         assert_eq!(all, (0..200).collect::<Vec<u8>>());
@@ -148,9 +149,9 @@ mod tests {
 
     #[tokio::test]
     async fn a_far_end_that_does_not_read_stops_the_near_one() {
-        let (alarm, line) = (Alarm::start().unwrap(), line(Duration::ZERO, None));
+        let (alarm, line) = (PreciseTimer::start().unwrap(), line(Duration::ZERO, None));
         let ((mut client, near), (far, server)) = (duplex(1 << 16), duplex(1 << 16));
-        let carrying = tokio::spawn(async move { carry(near, far, (&line, &line), &alarm, Instant::now()).await });
+        let carrying = tokio::spawn(async move { carry(near, far, &line, &line, &alarm, Instant::now()).await });
         let mut taken = 0;
         let chunk = vec![1; 1 << 16];
         while taken < 4 << 20 {

@@ -12,7 +12,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::alarm::Alarm;
+use super::alarm::PreciseTimer;
 use super::line::Line;
 use super::pump::{Broken, carry};
 
@@ -35,7 +35,7 @@ impl Relay {
     ///
     /// # Errors
     /// No port can be bound.
-    pub(super) async fn start(target: SocketAddr, route: Route, alarm: Arc<Alarm>) -> anyhow::Result<Self> {
+    pub(super) async fn start(target: SocketAddr, route: Route, alarm: Arc<PreciseTimer>) -> anyhow::Result<Self> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await;
         let listener = listener.context("cannot listen for an emulated link")?;
         let address = listener.local_addr().context("cannot listen for an emulated link")?;
@@ -49,7 +49,7 @@ impl Relay {
     }
 }
 
-async fn accept(listener: TcpListener, target: SocketAddr, route: Route, alarm: Arc<Alarm>) {
+async fn accept(listener: TcpListener, target: SocketAddr, route: Route, alarm: Arc<PreciseTimer>) {
     let places = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     let mut connections = tokio::task::JoinSet::new();
     loop {
@@ -73,7 +73,7 @@ async fn accept(listener: TcpListener, target: SocketAddr, route: Route, alarm: 
     }
 }
 
-async fn connect(mut near: TcpStream, target: SocketAddr, route: &Route, alarm: &Alarm) {
+async fn connect(mut near: TcpStream, target: SocketAddr, route: &Route, alarm: &PreciseTimer) {
     alarm.wait(Instant::now() + route.there.delay()).await;
     let far = TcpStream::connect(target).await;
     let heard_at = Instant::now() + route.back.delay();
@@ -88,8 +88,8 @@ async fn connect(mut near: TcpStream, target: SocketAddr, route: &Route, alarm: 
         let ((near_in, near_out), (far_in, far_out)) = (near.split(), far.split());
         let (there, back) = (&*route.there, &*route.back);
         tokio::try_join!(
-            carry(near_in, far_out, (there, back), alarm, heard_at + there.delay()),
-            carry(far_in, near_out, (back, there), alarm, heard_at),
+            carry(near_in, far_out, there, back, alarm, heard_at + there.delay()),
+            carry(far_in, near_out, back, there, alarm, heard_at),
         )
     };
     if outcome.is_err() {
@@ -125,7 +125,7 @@ mod tests {
     async fn relay(target: SocketAddr, delay: Duration, bytes_per_s: Option<f64>) -> Relay {
         let line = || Arc::new(Line::new(OneWay { mean: delay, ..OneWay::default() }, bytes_per_s, 1));
         let route = Route { there: line(), back: line() };
-        Relay::start(target, route, Arc::new(Alarm::start().unwrap())).await.unwrap()
+        Relay::start(target, route, Arc::new(PreciseTimer::start().unwrap())).await.unwrap()
     }
 
     /// A connection through a relay, seen from both ends.

@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
 use super::failure::Failure;
 use super::limits::{FIRST_BLOCK_BYTES, SECTION_BLOCKS, STUCK_LOG_INTERVAL, TURN};
-use super::reading::{Reading, ReadingError};
+use super::reading::{ReadingError, SourceConnection};
 use super::section::Section;
 use super::shared::Shared;
 use super::source::{SourceChoice, Wanted};
@@ -40,7 +40,7 @@ pub(super) struct ChannelCatchUp {
     /// The index in `Shared::sources` of the node that is being asked for blocks.
     source: usize,
     /// The connection to the node that is being asked, if one is open.
-    reading: Option<Reading>,
+    reading: Option<SourceConnection>,
     /// This channel's permit from the semaphore that limits how many channels fetch at once. It is held only while a
     /// node is being asked, so that a channel whose blocks nobody has keeps no other channel waiting.
     place: Option<OwnedSemaphorePermit>,
@@ -228,7 +228,7 @@ impl ChannelCatchUp {
         let asking = async {
             let reading = match &mut self.reading {
                 Some(reading) => reading,
-                none => none.insert(Reading::begin(source.dial().await?, group).await?),
+                none => none.insert(SourceConnection::begin(source.dial().await?, group).await?),
             };
             reading.ask(ask).await
         };

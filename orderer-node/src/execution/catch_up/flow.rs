@@ -23,7 +23,7 @@ use super::store::{Rules, Verified};
 pub(super) type VerifyResult = Result<Verified, Failure>;
 
 /// Tracks the blocks that are requested from one source or are being verified.
-pub(super) struct Flow {
+pub(super) struct FlowControl {
     /// The verification rules of the configuration in force for the block that is stored next.
     pub(super) rules: Arc<Rules>,
     /// The requested ranges that are not complete yet, oldest first.
@@ -52,7 +52,7 @@ pub(super) struct Answered {
     pub(super) is_cut_short: bool,
 }
 
-impl Flow {
+impl FlowControl {
     /// Starts with nothing in flight. `from` is the first block that the ledger lacks.
     pub(super) fn new(from: u64, rules: Arc<Rules>) -> Self {
         let now = Instant::now();

@@ -15,7 +15,7 @@ use super::limits::CLOSING_MAX;
 use super::source::Connection;
 
 /// An open connection to a node that has agreed to serve blocks to this node.
-pub(super) struct Reading {
+pub(super) struct SourceConnection {
     reader: FrameReader<ReadHalf<Box<dyn Connection>>>,
     writer: FrameWriter<WriteHalf<Box<dyn Connection>>>,
 }
@@ -33,7 +33,7 @@ pub(super) enum ReadingError {
     Garbage(String),
 }
 
-impl Reading {
+impl SourceConnection {
     /// Opens the protocol on `io`: asks to read the blocks of `group`, and waits until the other node accepts.
     pub(super) async fn begin(io: Box<dyn Connection>, group: GroupId) -> Result<Self, ReadingError> {
         let (reading, writing) = tokio::io::split(io);
@@ -115,7 +115,7 @@ mod tests {
         for (time_max, arrives) in [(120, true), (5, false)] {
             let (ours, mut theirs) = tokio::io::duplex(1000);
             theirs.write_all(&Told::Welcome.encode()).await.unwrap();
-            let mut reading = Reading::begin(Box::new(ours), GroupId([1; 32])).await.unwrap();
+            let mut reading = SourceConnection::begin(Box::new(ours), GroupId([1; 32])).await.unwrap();
             let dripping = async {
                 for byte in Told::End(7).encode() {
                     tokio::time::sleep(Duration::from_secs(1)).await;

@@ -82,7 +82,7 @@ enum Signatures {
 }
 
 /// The result of storing a run of blocks.
-pub(super) struct Put {
+pub(super) struct StoreOutcome {
     pub(super) stored: Vec<Stored>,
     /// The rules for the block after the stored ones.
     pub(super) rules: Arc<Rules>,
@@ -125,14 +125,15 @@ impl BlockStore {
         if !matches!(signatures, Ok(Signatures::Complete(_) | Signatures::Unknown)) {
             self.votes().record(number, source, &given.signatures);
         }
-        let signed = self.sign((header, data), last_config, signatures);
+        let signed = self.sign(header, data, last_config, signatures);
         Ok(Verified { expected, given, source, rules, signed, is_config })
     }
 
     /// Adds this node's signature to the block, over the metadata value that the other members sign.
     fn sign(
         &self,
-        (header, data): (BlockHeader, BlockData),
+        header: BlockHeader,
+        data: BlockData,
         last_config: u64,
         signatures: Result<Signatures, String>,
     ) -> Result<Signed, Failure> {
@@ -155,8 +156,8 @@ impl BlockStore {
 
     /// Appends verified blocks to the ledger in order, up to the first failure. `rules` must be those in force for the
     /// first block. Does blocking file I/O.
-    pub(super) fn put(&self, blocks: Vec<Verified>, rules: Arc<Rules>) -> Put {
-        let mut put = Put { stored: Vec::new(), rules, outcome: Ok(()) };
+    pub(super) fn put(&self, blocks: Vec<Verified>, rules: Arc<Rules>) -> StoreOutcome {
+        let mut put = StoreOutcome { stored: Vec::new(), rules, outcome: Ok(()) };
         for verified in blocks {
             match self.put_one(verified, &mut put.rules) {
                 Ok(stored) => put.stored.push(stored),

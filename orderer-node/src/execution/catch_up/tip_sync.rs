@@ -24,7 +24,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::BlockCatchUp;
-use super::reading::{Reading, ReadingError};
+use super::reading::{ReadingError, SourceConnection};
 use super::source::BlockSource;
 use crate::tasks::spawn_blocking;
 
@@ -54,7 +54,7 @@ enum NoAnswer {
 
 impl BlockCatchUp {
     /// Asks every other member for the blocks after the ledger's newest, and stores those that a peer would accept.
-    pub async fn level(&self, channel: &ChannelId, ledger: &Arc<Ledger>) -> TipAnswers {
+    pub async fn sync_tips(&self, channel: &ChannelId, ledger: &Arc<Ledger>) -> TipAnswers {
         let mut heard = TipAnswers::default();
         for source in &self.shared.sources {
             match self.sync_with(source, channel, ledger, &mut heard.configs).await {
@@ -65,7 +65,7 @@ impl BlockCatchUp {
         heard
     }
 
-    /// Like [`Self::level`], but gives up with `None` once the group has opened the channel. From then on, a further
+    /// Like [`Self::sync_tips`], but gives up with `None` once the group has opened the channel. From then on, a further
     /// block of Fabric's orderers would contradict the group's first block.
     pub(crate) async fn sync_tips_until_open(
         &self,
@@ -76,7 +76,7 @@ impl BlockCatchUp {
         tokio::select! {
             biased;
             _ = open.wait_for(|open| *open) => None,
-            heard = self.level(channel, ledger) => Some(heard),
+            heard = self.sync_tips(channel, ledger) => Some(heard),
         }
     }
 
@@ -91,12 +91,12 @@ impl BlockCatchUp {
         let answer_timeout = self.shared.limits.answer_timeout_min;
         let beginning = async {
             let io = source.dial().await.map_err(ReadingError::from)?;
-            Ok::<_, NoAnswer>(Reading::begin(io, self.shared.group.id()).await?)
+            Ok::<_, NoAnswer>(SourceConnection::begin(io, self.shared.group.id()).await?)
         };
         // Allow for two handshakes, because the dial may first try an address that the member has left.
         let mut reading =
             timeout(2 * HANDSHAKE_TIMEOUT + answer_timeout, beginning).await.map_err(|_| NoAnswer::Late)??;
-        let mut chain = off_task(ledger, |ledger| Ok(VerifiedChain::below(ledger, ledger.height())?)).await?;
+        let mut chain = on_blocking_thread(ledger, |ledger| Ok(VerifiedChain::below(ledger, ledger.height())?)).await?;
         loop {
             let from = chain.next();
             reading.ask(&Ask::Blocks { channel: channel.clone(), from, count: BLOCKS_MAX as u16 }).await?;
@@ -115,7 +115,8 @@ impl BlockCatchUp {
                                 return Ok(());
                             }
                         };
-                        let stored = off_task(ledger, move |ledger| Ok(block.store(ledger).map(|()| block)?)).await?;
+                        let stored =
+                            on_blocking_thread(ledger, move |ledger| Ok(block.store(ledger).map(|()| block)?)).await?;
                         configs.extend(stored.config().cloned());
                         chain.advance(stored);
                     }
@@ -174,7 +175,7 @@ fn whole_block(chain: &VerifiedChain, given: &FetchedBlock) -> Result<Block, Str
 }
 
 /// Runs file I/O on a blocking thread.
-async fn off_task<T: Send + 'static>(
+async fn on_blocking_thread<T: Send + 'static>(
     ledger: &Arc<Ledger>,
     work: impl FnOnce(&Ledger) -> anyhow::Result<T> + Send + 'static,
 ) -> anyhow::Result<T> {

@@ -8,7 +8,7 @@ use futures::stream::{FuturesUnordered, StreamExt as _};
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 
-use super::reading::Reading;
+use super::reading::SourceConnection;
 use super::shared::Shared;
 use super::source::BlockSource;
 use super::store::BlockStore;
@@ -16,12 +16,12 @@ use super::store::BlockStore;
 /// Asks the other members until it is clear which metadata value to sign for each of `blocks`, or nobody is left to
 /// ask.
 pub(super) async fn collect(shared: &Shared, store: &BlockStore, blocks: Range<u64>, answer_timeout: Duration) {
-    let poll = Poll { shared, store, answer_timeout, places: Semaphore::new(shared.group.view().f() + 1) };
+    let query = MetadataQuery { shared, store, answer_timeout, places: Semaphore::new(shared.group.view().f() + 1) };
     let mut asked = FuturesUnordered::new();
     for source in &shared.sources {
-        asked.push(poll.ask_twice(source, blocks.clone()));
+        asked.push(query.ask_twice(source, blocks.clone()));
     }
-    while poll.first_unclear(&blocks).is_some() {
+    while query.first_unclear(&blocks).is_some() {
         if asked.next().await.is_none() {
             store.votes().settle(blocks);
             return;
@@ -29,7 +29,7 @@ pub(super) async fn collect(shared: &Shared, store: &BlockStore, blocks: Range<u
     }
 }
 
-struct Poll<'a> {
+struct MetadataQuery<'a> {
     shared: &'a Shared,
     store: &'a BlockStore,
     answer_timeout: Duration,
@@ -38,7 +38,7 @@ struct Poll<'a> {
     places: Semaphore,
 }
 
-impl Poll<'_> {
+impl MetadataQuery<'_> {
     fn first_unclear(&self, blocks: &Range<u64>) -> Option<u64> {
         self.store.votes().first_unclear(blocks.clone())
     }
@@ -55,7 +55,7 @@ impl Poll<'_> {
     async fn ask(&self, source: &BlockSource, blocks: &mut Range<u64>) -> Option<()> {
         let _place = self.places.acquire().await.ok()?;
         let group = self.shared.group.id();
-        let beginning = async { Reading::begin(source.dial().await?, group).await };
+        let beginning = async { SourceConnection::begin(source.dial().await?, group).await };
         let mut reading = timeout(self.answer_timeout, beginning).await.ok()?.ok()?;
         while let Some(from) = self.first_unclear(blocks) {
             blocks.start = from;

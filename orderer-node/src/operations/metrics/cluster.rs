@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use replica_host::mesh::PeerCounters;
 
 use super::families::{DEFAULT_BUCKETS, Families, Sample};
-use super::ordered::{Ordered, samples};
+use super::ordered::{OrderedChannel, samples};
 
-pub(super) fn render(families: &mut Families, channels: &[Ordered<'_>]) {
+pub(super) fn render(families: &mut Families, channels: &[OrderedChannel<'_>]) {
     let connected = || samples(channels, |it| it.report.mesh.iter().filter(|peer| peer.connected).count() as u64);
     families.gauge(
         "cluster_comm_egress_stream_count",
@@ -52,7 +52,7 @@ pub(super) fn render(families: &mut Families, channels: &[Ordered<'_>]) {
 
 /// The counters of the connections to a channel's other consenters, by their addresses in the configuration. A map,
 /// because a series must not repeat even if two consenters share an address.
-fn by_host<'a>(channel: &Ordered<'a>) -> BTreeMap<&'a str, &'a PeerCounters> {
+fn by_host<'a>(channel: &OrderedChannel<'a>) -> BTreeMap<&'a str, &'a PeerCounters> {
     let report = channel.report;
     report.mesh.iter().filter_map(|peer| Some((report.ordering.member(peer.replica)?.address.as_str(), peer))).collect()
 }

@@ -4,17 +4,17 @@ use fabric_proto::common::{HeaderType, Status};
 use frontend_shim::channels::traffic::BroadcastSnapshot;
 
 use super::families::{DEFAULT_BUCKETS, Families};
-use super::ordered::{Ordered, distributions, samples};
+use super::ordered::{OrderedChannel, distributions, samples};
 use crate::status::OrderingReport;
 
-pub(super) fn render(families: &mut Families, ordered: &[Ordered<'_>]) {
+pub(super) fn render(families: &mut Families, ordered: &[OrderedChannel<'_>]) {
     let channels: Vec<_> = ordered.iter().copied().filter(|it| it.channel.is_etcdraft).collect();
     leadership(families, &channels);
     proposals(families, &channels);
     storage(families, &channels);
 }
 
-fn leadership(families: &mut Families, channels: &[Ordered<'_>]) {
+fn leadership(families: &mut Families, channels: &[OrderedChannel<'_>]) {
     let each = |value: fn(&OrderingReport) -> u64| samples(channels, |it| value(&it.report.ordering));
     families.gauge(
         "consensus_etcdraft_is_leader",
@@ -46,7 +46,7 @@ const fn has_leader(group: &OrderingReport) -> bool {
     group.is_synced && group.has_quorum
 }
 
-fn proposals(families: &mut Families, channels: &[Ordered<'_>]) {
+fn proposals(families: &mut Families, channels: &[OrderedChannel<'_>]) {
     let each = |counts: fn(&BroadcastSnapshot) -> bool| {
         samples(channels, |it| it.broadcast.iter().filter(|answers| counts(answers)).map(proposed).sum())
     };
@@ -74,7 +74,7 @@ fn proposed(answers: &BroadcastSnapshot) -> u64 {
     if is_unavailable { answers.processed } else { answers.enqueue_duration.count }
 }
 
-fn storage(families: &mut Families, channels: &[Ordered<'_>]) {
+fn storage(families: &mut Families, channels: &[OrderedChannel<'_>]) {
     families.gauge(
         "consensus_etcdraft_committed_block_number",
         "Number of the newest block.",

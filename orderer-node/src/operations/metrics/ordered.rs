@@ -13,7 +13,7 @@ use crate::status::GroupReport;
 
 /// A channel of which this node is a consenter.
 #[derive(Clone, Copy)]
-pub(super) struct Ordered<'a> {
+pub(super) struct OrderedChannel<'a> {
     pub channel: &'a ChannelMeasurements,
     pub report: &'a GroupReport,
     pub group: &'a GroupMeasurements,
@@ -23,18 +23,18 @@ pub(super) struct Ordered<'a> {
 
 /// The channels of which this node is a consenter. Each is listed once, although a channel that is moving may be in two
 /// groups for a moment.
-pub(super) fn channels(snapshot: &Snapshot) -> Vec<Ordered<'_>> {
+pub(super) fn channels(snapshot: &Snapshot) -> Vec<OrderedChannel<'_>> {
     let (node, measured) = (&snapshot.node, &snapshot.measurements);
     let ordered = measured.channels.iter().filter_map(|channel| {
         let report = node.groups.iter().find(|group| group.ordering.channels.contains(&channel.channel))?;
         let group = measured.groups.iter().find(|group| group.group == report.ordering.group)?;
         let traffic = node.traffic.iter().find(|traffic| traffic.channel == channel.channel);
-        Some(Ordered { channel, report, group, broadcast: traffic.map_or(&[], |traffic| &traffic.broadcast) })
+        Some(OrderedChannel { channel, report, group, broadcast: traffic.map_or(&[], |traffic| &traffic.broadcast) })
     });
     ordered.collect()
 }
 
-impl Ordered<'_> {
+impl OrderedChannel<'_> {
     /// Adds the label of the channel.
     pub(super) fn label(&self, sample: Sample) -> Sample {
         sample.label("channel", &self.channel.channel)
@@ -42,14 +42,14 @@ impl Ordered<'_> {
 }
 
 /// One sample for each channel.
-pub(super) fn samples(channels: &[Ordered<'_>], value: impl Fn(&Ordered<'_>) -> u64) -> Vec<Sample> {
+pub(super) fn samples(channels: &[OrderedChannel<'_>], value: impl Fn(&OrderedChannel<'_>) -> u64) -> Vec<Sample> {
     channels.iter().map(|it| it.label(Sample::new(value(it)))).collect()
 }
 
 /// One histogram for each channel.
 pub(super) fn distributions(
-    channels: &[Ordered<'_>],
-    seen: impl Fn(&Ordered<'_>) -> Distribution,
+    channels: &[OrderedChannel<'_>],
+    seen: impl Fn(&OrderedChannel<'_>) -> Distribution,
 ) -> Vec<(Sample, Distribution)> {
     channels.iter().map(|it| (it.label(Sample::default()), seen(it))).collect()
 }

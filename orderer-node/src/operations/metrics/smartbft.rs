@@ -5,9 +5,9 @@
 use fabric_proto::common::Status;
 
 use super::families::{Families, STORE_BUCKETS, Sample};
-use super::ordered::{Ordered, distributions, samples};
+use super::ordered::{OrderedChannel, distributions, samples};
 
-pub(super) fn render(families: &mut Families, ordered: &[Ordered<'_>]) {
+pub(super) fn render(families: &mut Families, ordered: &[OrderedChannel<'_>]) {
     let channels: Vec<_> = ordered.iter().copied().filter(|it| !it.channel.is_etcdraft).collect();
     views(families, &channels);
     batches(families, &channels);
@@ -24,7 +24,7 @@ pub(super) fn render(families: &mut Families, ordered: &[Ordered<'_>]) {
     );
 }
 
-fn views(families: &mut Families, channels: &[Ordered<'_>]) {
+fn views(families: &mut Families, channels: &[OrderedChannel<'_>]) {
     let begun = || samples(channels, |it| it.group.regency_begun);
     families.gauge("consensus_smartbft_view_number", "The last regency that has begun. Per group.", begun());
     families.gauge("consensus_smartbft_viewchange_real_view", "The last regency that has begun. Per group.", begun());
@@ -58,7 +58,7 @@ fn views(families: &mut Families, channels: &[Ordered<'_>]) {
     );
 }
 
-fn batches(families: &mut Families, channels: &[Ordered<'_>]) {
+fn batches(families: &mut Families, channels: &[OrderedChannel<'_>]) {
     families.counter(
         "consensus_smartbft_view_count_batch_all",
         "Blocks cut.",
@@ -93,7 +93,7 @@ fn batches(families: &mut Families, channels: &[Ordered<'_>]) {
     );
 }
 
-fn pool(families: &mut Families, channels: &[Ordered<'_>]) {
+fn pool(families: &mut Families, channels: &[OrderedChannel<'_>]) {
     families.gauge(
         "consensus_smartbft_pool_count_of_elements",
         "Requests that wait to be ordered; each holds one or more envelopes. Per group.",

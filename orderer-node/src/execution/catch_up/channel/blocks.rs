@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use super::{ChannelCatchUp, out_of_place};
 use crate::execution::catch_up::failure::Failure;
-use crate::execution::catch_up::flow::{Flow, VerifyResult};
+use crate::execution::catch_up::flow::{FlowControl, VerifyResult};
 use crate::execution::catch_up::section::{Expected, Section};
 use crate::execution::catch_up::source::Wanted;
 use crate::execution::catch_up::store::{BlockStore, Rules, Stored};
@@ -42,8 +42,8 @@ impl ChannelCatchUp {
     /// Fetches from the best node, until all blocks of `section` are stored or another node becomes the better choice.
     async fn fetch_from_best(&mut self, section: &Section) -> Result<(), Failure> {
         let from = self.ledger.height();
-        let rules = off_task(&self.store, move |store| store.rules_after(from - 1)).await??;
-        let mut flow = Flow::new(from, rules);
+        let rules = on_blocking_thread(&self.store, move |store| store.rules_after(from - 1)).await??;
+        let mut flow = FlowControl::new(from, rules);
         let taken = self.take(section, &mut flow).await;
         // Store the blocks that are still being verified, even after a failure: those that arrived before it are valid.
         while let Some(verified) = flow.verified().await {
@@ -53,7 +53,7 @@ impl ChannelCatchUp {
     }
 
     /// Requests, receives and stores blocks until no request to the current node is outstanding.
-    async fn take(&mut self, section: &Section, flow: &mut Flow) -> Result<(), Failure> {
+    async fn take(&mut self, section: &Section, flow: &mut FlowControl) -> Result<(), Failure> {
         loop {
             self.ask_ahead(section, flow).await?;
             if flow.is_answered() {
@@ -73,7 +73,7 @@ impl ChannelCatchUp {
 
     /// Sends as many requests for blocks as flow control allows. Switches to a better node only when nothing more is
     /// expected from the current one.
-    async fn ask_ahead(&mut self, section: &Section, flow: &mut Flow) -> Result<(), Failure> {
+    async fn ask_ahead(&mut self, section: &Section, flow: &mut FlowControl) -> Result<(), Failure> {
         while let Some(blocks) = flow.next_ask(section.top(), self.usual_block_bytes) {
             if !flow.is_in_flight() {
                 self.choose_source().await;
@@ -89,7 +89,12 @@ impl ChannelCatchUp {
         Ok(())
     }
 
-    fn on_told(&mut self, section: &Section, flow: &mut Flow, told: Result<Told, Failure>) -> Result<(), Failure> {
+    fn on_told(
+        &mut self,
+        section: &Section,
+        flow: &mut FlowControl,
+        told: Result<Told, Failure>,
+    ) -> Result<(), Failure> {
         match told {
             Ok(Told::Block(given)) => self.on_block(section, flow, given),
             Ok(Told::End(end)) => self.on_end(flow, end),
@@ -99,7 +104,7 @@ impl ChannelCatchUp {
         }
     }
 
-    fn on_block(&mut self, section: &Section, flow: &mut Flow, given: FetchedBlock) -> Result<(), Failure> {
+    fn on_block(&mut self, section: &Section, flow: &mut FlowControl, given: FetchedBlock) -> Result<(), Failure> {
         let expected = section.expected(given.number).filter(|expected| flow.awaits(expected.number));
         let expected = expected.ok_or_else(out_of_place)?;
         let bytes = given.body.len();
@@ -108,12 +113,12 @@ impl ChannelCatchUp {
         self.usual_block_bytes = (self.usual_block_bytes * 7 / 8).max(bytes);
         let (verify, store, rules) = (self.shared.verify.clone(), Arc::clone(&self.store), Arc::clone(&flow.rules));
         let source = self.shared.sources[self.source].record().replica();
-        let verifying = spawn(verify_block(verify, store, rules, expected, (given, source)));
+        let verifying = spawn(verify_block(verify, store, rules, expected, given, source));
         flow.on_block(bytes, verifying.map(|verified| verified.unwrap_or_else(|_| Err(ended()))).boxed());
         Ok(())
     }
 
-    fn on_end(&mut self, flow: &mut Flow, end: u64) -> Result<(), Failure> {
+    fn on_end(&mut self, flow: &mut FlowControl, end: u64) -> Result<(), Failure> {
         let answered = flow.on_end(end, Instant::now(), self.answer_timeout).ok_or_else(out_of_place)?;
         if answered.blocks == 0 {
             return Err(Failure::Lacks);
@@ -129,7 +134,7 @@ impl ChannelCatchUp {
     }
 
     /// Stores the verified block `first`, and the following blocks whose verification has finished too.
-    async fn put(&mut self, flow: &mut Flow, first: VerifyResult) -> Result<(), Failure> {
+    async fn put(&mut self, flow: &mut FlowControl, first: VerifyResult) -> Result<(), Failure> {
         let outcome = self.try_put(flow, first).await;
         if outcome.is_err() {
             flow.forget();
@@ -137,10 +142,10 @@ impl ChannelCatchUp {
         outcome
     }
 
-    async fn try_put(&mut self, flow: &mut Flow, first: VerifyResult) -> Result<(), Failure> {
+    async fn try_put(&mut self, flow: &mut FlowControl, first: VerifyResult) -> Result<(), Failure> {
         let (blocks, refused) = flow.ready(first);
         let rules = Arc::clone(&flow.rules);
-        let put = off_task(&self.store, move |store| store.put(blocks, rules)).await?;
+        let put = on_blocking_thread(&self.store, move |store| store.put(blocks, rules)).await?;
         flow.rules = put.rules;
         for stored in &put.stored {
             self.on_stored(stored);
@@ -167,14 +172,15 @@ async fn verify_block(
     store: Arc<BlockStore>,
     rules: Arc<Rules>,
     expected: Expected,
-    (given, source): (FetchedBlock, ReplicaId),
+    given: FetchedBlock,
+    source: ReplicaId,
 ) -> VerifyResult {
     let _permit = verify.room().await.ok_or_else(ended)?;
     verify.run(move || store.verify_block(rules, expected, given, source)).await.unwrap_or_else(|| Err(ended()))
 }
 
 /// Runs file I/O on a blocking thread.
-async fn off_task<T: Send + 'static>(
+async fn on_blocking_thread<T: Send + 'static>(
     store: &Arc<BlockStore>,
     work: impl FnOnce(&BlockStore) -> T + Send + 'static,
 ) -> Result<T, Failure> {

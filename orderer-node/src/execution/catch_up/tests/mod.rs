@@ -127,7 +127,7 @@ async fn a_channel_whose_blocks_nobody_has_leaves_its_place_to_another() {
     let limits = CatchUpLimits { channels_at_once: 1, backoff_after_missing_block: Duration::ZERO, ..long_timeouts() };
     let node = world.node_with(world.ledger(), vec![world.source(1, &truth, Manners::Far(Arc::default()))], limits);
     let other = fabric_proto::ChannelId::new("other").unwrap();
-    assert!(node.catch_up.start(&other, &world.ledger(), style(0), (0, longer.tip().unwrap())).unwrap());
+    assert!(node.catch_up.start(&other, &world.ledger(), style(0), 0, longer.tip().unwrap()).unwrap());
     until("its source has failed", || node.catch_up.report().retries > 0).await;
     assert!(node.start(truth.tip().unwrap()));
     node.reaches(4).await;
@@ -162,7 +162,7 @@ async fn pruned_sources_give_the_rest_once_an_endpoint_has_given_what_they_lack(
     [&whole, &pruned].into_iter().for_each(|ledger| world.grow(ledger, 30, 30));
     pruned.prune(20, b"").unwrap();
     let node = world.node(world.ledger(), vec![world.source(1, &pruned, Manners::Honest)]);
-    assert!(node.catch_up.start(&channel(), &node.ledger, style(0), (4, whole.tip().unwrap())).unwrap());
+    assert!(node.catch_up.start(&channel(), &node.ledger, style(0), 4, whole.tip().unwrap()).unwrap());
     until("the source lacks the old blocks", || node.catch_up.is_starved(&channel())).await;
     assert_eq!(node.catch_up.taken_up_at(&channel()), Some(4));
     (1..22).for_each(|number| node.ledger.append(number, encoded(&whole, number)).unwrap());
@@ -208,7 +208,7 @@ async fn sources_that_have_not_joined_count_only_after_a_long_time_and_never_sta
     for (replica, answer_timeout_max) in [(1, NEVER), (2, Duration::ZERO)] {
         let limits = CatchUpLimits { answer_timeout_max, ..long_timeouts() };
         let node = world.node_with(world.ledger(), vec![world.source(replica, &truth, Manners::Honest)], limits);
-        assert!(node.catch_up.start(&other, &node.ledger, style(0), (0, truth.tip().unwrap())).unwrap());
+        assert!(node.catch_up.start(&other, &node.ledger, style(0), 0, truth.tip().unwrap()).unwrap());
         until("it has been refused twice", || node.catch_up.report().retries > 1).await;
         assert_eq!(node.catch_up.is_refused(&other), answer_timeout_max.is_zero());
         assert!(!node.catch_up.is_starved(&other));
@@ -311,7 +311,7 @@ async fn no_certificate_makes_a_node_store_another_last_config_block_than_the_on
         world.grow(&truth, 9, 9);
         let node = world.node(Arc::clone(&ledger), vec![world.source(1, &truth, Manners::Honest)]);
         let tip = truth.tip().unwrap();
-        assert!(node.catch_up.start(&channel(), &ledger, style(0), (taken_up_at, tip)).unwrap());
+        assert!(node.catch_up.start(&channel(), &ledger, style(0), taken_up_at, tip).unwrap());
         node.has_all(9).await;
         for number in 1..9 {
             let block = Block::decode(encoded(&ledger, number)).unwrap();
@@ -523,7 +523,7 @@ async fn a_ledger_of_another_history_is_a_fault_of_this_node() {
     let fault = tokio::time::timeout(TIMEOUT, node.fault.recv()).await.unwrap().unwrap();
     assert_matches!(fault, Fault::Diverged { number: 1, .. }, "{fault}");
     let first = Tip { number: 1, header_hash: truth.read(1).unwrap().unwrap().header.hash() };
-    let refused = node.catch_up.start(&channel(), &ledger, style(0), (0, first));
+    let refused = node.catch_up.start(&channel(), &ledger, style(0), 0, first);
     assert_matches!(refused, Err(Fault::Ledger(LedgerError::Fork { number: 1 })));
 }
 
@@ -540,8 +540,8 @@ async fn a_channel_of_another_history_can_be_given_up_alone() {
         refused.try_send(fault).unwrap();
         Ok(())
     };
-    let span = (0, truth.tip().unwrap());
-    assert!(node.catch_up.start_or_refuse(&channel(), &ledger, style(0), span, refuse).unwrap());
+    let tip = truth.tip().unwrap();
+    assert!(node.catch_up.start_or_refuse(&channel(), &ledger, style(0), 0, tip, refuse).unwrap());
     let fault = tokio::time::timeout(TIMEOUT, refusal.recv()).await.unwrap().unwrap();
     assert_matches!(fault, Fault::Diverged { number: 1, .. }, "{fault}");
     until("the fetch ends", || node.catch_up.report().channels.is_empty()).await;
@@ -577,7 +577,7 @@ async fn later_blocks_are_taken_from_whoever_has_them_if_a_peer_would_take_them_
         world.source(3, &truth, Manners::Honest),
     ];
     let node = world.node_with(Arc::clone(&ledger), sources, short_timeouts());
-    let heard = node.catch_up.level(&channel(), &ledger).await;
+    let heard = node.catch_up.sync_tips(&channel(), &ledger).await;
     assert_eq!(heights(&ledger), Heights { height: 150, certified: 150 });
     world.check(&ledger, &truth, 150);
     assert_eq!(heard.members, [ReplicaId(1), ReplicaId(3)].into_iter().collect());
@@ -601,7 +601,7 @@ async fn a_member_that_is_slow_to_connect_is_heard_before_a_takeover() {
         })
     });
     let node = world.node_with(Arc::clone(&ledger), vec![distant], short_timeouts());
-    assert_eq!(node.catch_up.level(&channel(), &ledger).await.silent, [""; 0]);
+    assert_eq!(node.catch_up.sync_tips(&channel(), &ledger).await.silent, [""; 0]);
     assert_eq!(ledger.height(), 4);
 }
 
@@ -611,7 +611,7 @@ async fn what_others_made_is_stored_without_the_signatures_that_a_source_has_add
     let (truth, ledger) = (world.ledger(), world.ledger());
     world.grow(&truth, 4, 4);
     let node = world.node(Arc::clone(&ledger), vec![world.source(1, &truth, Manners::OneSignatureMore)]);
-    assert!(node.catch_up.start(&channel(), &ledger, style(0), (3, truth.tip().unwrap())).unwrap());
+    assert!(node.catch_up.start(&channel(), &ledger, style(0), 3, truth.tip().unwrap()).unwrap());
     node.has_all(4).await;
     let slot0 = |ledger| parse_signatures_slot(&Block::decode(encoded(ledger, 2)).unwrap().metadata.unwrap()).unwrap();
     assert_eq!(slot0(&ledger), slot0(&truth));
@@ -625,7 +625,7 @@ async fn what_others_made_before_the_group_took_the_channel_up_is_certified_if_a
     world.grow(&truth, 100, 60);
     let node = world.node(Arc::clone(&ledger), vec![world.source(1, &truth, Manners::Honest)]);
     let tip = truth.tip().unwrap();
-    assert!(node.catch_up.start(&channel(), &ledger, style(0), (59, tip)).unwrap());
+    assert!(node.catch_up.start(&channel(), &ledger, style(0), 59, tip).unwrap());
     node.has_all(100).await;
     assert_eq!(heights(&ledger), Heights { height: 100, certified: 60 });
     world.check(&ledger, &truth, 100);
@@ -638,7 +638,7 @@ async fn what_others_made_is_signed_over_their_value_although_it_comes_with_fals
     let (truth, ledger) = (world.ledger(), world.ledger());
     world.grow(&truth, 4, 4);
     let node = world.node(Arc::clone(&ledger), vec![world.source(1, &truth, Manners::OtherSignature)]);
-    assert!(node.catch_up.start(&channel(), &ledger, style(0), (3, truth.tip().unwrap())).unwrap());
+    assert!(node.catch_up.start(&channel(), &ledger, style(0), 3, truth.tip().unwrap()).unwrap());
     node.has_all(4).await;
     assert_eq!(value(&ledger, 2), value(&truth, 2));
 }

@@ -405,7 +405,7 @@ impl World {
 
 impl Node {
     pub(super) fn start(&self, tip: Tip) -> bool {
-        self.catch_up.start(&channel(), &self.ledger, style(0), (0, tip)).unwrap()
+        self.catch_up.start(&channel(), &self.ledger, style(0), 0, tip).unwrap()
     }
 
     /// Waits for as long as the ledger grows.
