@@ -65,8 +65,8 @@ impl BlockCatchUp {
         heard
     }
 
-    /// Like [`Self::sync_tips`], but gives up with `None` once the group has opened the channel. From then on, a further
-    /// block of Fabric's orderers would contradict the group's first block.
+    /// Like [`Self::sync_tips`], but gives up with `None` once the group has opened the channel. From then on, a
+    /// further block of Fabric's orderers would contradict the group's first block.
     pub(crate) async fn sync_tips_until_open(
         &self,
         channel: &ChannelId,

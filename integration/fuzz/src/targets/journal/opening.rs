@@ -11,8 +11,8 @@ use crate::damage::Files;
 use crate::fixtures::GROUP;
 use crate::targets::protocol::records;
 
-/// Opens a journal and reads all of it. What opens takes a further commit and opens again, with that added; what does not
-/// is left as it was.
+/// Opens a journal and reads all of it. What opens takes a further commit and opens again, with that added; what does
+/// not is left as it was.
 ///
 /// `are_places_ours` says that positions in decisions are part of the input, under checksums that make them believed.
 pub fn open_and_go_on(disk: &MemDisk, after: u64, are_places_ours: bool) -> Result<Vec<Record>, JournalError> {
@@ -62,7 +62,8 @@ pub fn records_of(instance: u64) -> Vec<Bytes> {
 /// Bytes of the head of a segment.
 pub const HEAD_BYTES: usize = 60;
 
-/// Truncates a journal that opens with these records at its newest mark: it loses some of the first ones, and no others.
+/// Truncates a journal that opens with these records at its newest mark: it loses some of the first ones, and no
+/// others.
 fn truncate(disk: &MemDisk, after: u64, records: &[Record]) {
     let (journal, _) = open(disk, after).expect("it has opened with these records");
     if journal.truncator().truncate(InstanceId(u64::MAX)).expect("the disk works") == 0 {
