@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use super::matrix::OneWay;
 
-/// One direction between two processes.
+/// An emulated network path in one direction between two processes, with a delay and an optional bandwidth limit.
 #[derive(Debug)]
 pub(super) struct Line {
     delay: OneWay,
@@ -15,7 +15,7 @@ pub(super) struct Line {
 
 #[derive(Debug)]
 struct State {
-    noise: Noise,
+    noise: SplitMix64,
     /// When the last byte queued so far will have been sent.
     free_at: Option<Instant>,
 }
@@ -23,7 +23,7 @@ struct State {
 impl Line {
     /// Creates a line whose delay is constant if `delay` has no deviation. `seed` makes the jitter repeatable.
     pub(super) fn new(delay: OneWay, bytes_per_s: Option<f64>, seed: u64) -> Self {
-        Self { delay, bytes_per_s, state: Mutex::new(State { noise: Noise::new(seed), free_at: None }) }
+        Self { delay, bytes_per_s, state: Mutex::new(State { noise: SplitMix64::new(seed), free_at: None }) }
     }
 
     /// The mean delay.
@@ -31,8 +31,8 @@ impl Line {
         self.delay.mean
     }
 
-    /// The arrival time of `bytes` that are queued now: queueing, then transmission, then the delay. A negative delay
-    /// counts as zero.
+    /// When `bytes` bytes that are queued at `now` arrive: after the bytes before them, their own transmission, and the
+    /// delay. A delay that jitter makes negative counts as zero.
     pub(super) fn arrival(&self, now: Instant, bytes: usize) -> Instant {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         let begin = state.free_at.map_or(now, |free_at| free_at.max(now));
@@ -53,9 +53,9 @@ impl Line {
 
 /// A seeded pseudo-random generator, `SplitMix64`.
 #[derive(Debug)]
-struct Noise(u64);
+struct SplitMix64(u64);
 
-impl Noise {
+impl SplitMix64 {
     const fn new(seed: u64) -> Self {
         Self(seed)
     }

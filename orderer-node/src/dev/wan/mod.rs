@@ -16,7 +16,7 @@ use std::sync::Arc;
 use anyhow::{Context as _, bail, ensure};
 use clap::{Args, ValueEnum};
 
-use self::alarm::Alarm;
+use self::alarm::PreciseTimer;
 use self::line::Line;
 use self::matrix::{Matrix, OneWay};
 use self::relay::{Relay, Route};
@@ -62,7 +62,7 @@ pub(super) struct Wan {
     _relays: Vec<Relay>,
 }
 
-/// A process at its site.
+/// A node or frontend, with the index of its site in the matrix.
 struct Placed<'a> {
     name: &'a str,
     place: usize,
@@ -103,14 +103,15 @@ impl WanOptions {
         Ok(Wan { description: Some(description), _relays: relays })
     }
 
-    /// Starts a relay from each process to each node that it reaches with a delay or a bandwidth limit.
+    /// Starts a delaying TCP proxy from each process to each node, unless the path has neither a delay nor a bandwidth
+    /// limit.
     async fn link(
         &self,
         matrix: &Matrix,
         placed: &mut [Placed<'_>],
         targets: &[(String, SocketAddr)],
     ) -> anyhow::Result<Vec<Relay>> {
-        let alarm = Arc::new(Alarm::start()?);
+        let alarm = Arc::new(PreciseTimer::start()?);
         let bytes_per_s = self.wan_mbps.map(|mbps| f64::from(mbps) * 1e6 / 8.0);
         let places: Vec<usize> = placed.iter().map(|process| process.place).collect();
         let mut lines: BTreeMap<(usize, usize), Arc<Line>> = BTreeMap::new();
@@ -122,7 +123,8 @@ impl WanOptions {
                 if delay == OneWay::default() && bytes_per_s.is_none() {
                     continue;
                 }
-                // A node's replies on an accepted connection share one line with the connections that it dials.
+                // All bytes from one process to another share one emulated path and its bandwidth, whichever side has
+                // dialled.
                 let mut line = |from: usize, to: usize| {
                     let seed = (from as u64) << 32 | to as u64;
                     Arc::clone(lines.entry((from, to)).or_insert_with(|| Arc::new(Line::new(delay, bytes_per_s, seed))))

@@ -1,4 +1,4 @@
-//! Forwards one direction of a connection with the delays of its line.
+//! Forwards one direction of a TCP connection with emulated delays.
 //!
 //! The order of the bytes is kept. An end of stream is forwarded as an end of stream, an error as a reset.
 
@@ -10,17 +10,17 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use super::alarm::Alarm;
+use super::alarm::PreciseTimer;
 use super::line::Line;
 
 /// The connection is broken, and both ends must be reset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Broken;
 
-/// An item in flight.
+/// What is travelling over an emulated path: data, the end of the stream, or a reset.
 #[derive(Debug)]
 enum InTransit {
-    /// Data in flight. Dropping the permit frees its share of the line's buffer.
+    /// Data. Dropping the permit frees its share of the connection's limit on bytes in flight.
     Bytes {
         bytes: Bytes,
         _permit: OwnedSemaphorePermit,
@@ -29,16 +29,17 @@ enum InTransit {
     Break,
 }
 
-/// Forwards until the end of the stream has been passed on. Nothing arrives before `not_before`. `back` is the line
-/// that delays the news of a failure at the far end.
+/// Copies from `near` to `far` with the delays of `line`, until the end of the stream has been passed on. Nothing
+/// arrives before `not_before`. If writing to `far` fails, the failure is reported after the delay of `back`.
 ///
 /// # Errors
 /// Either end has failed, and the delay to the other end has passed.
 pub(super) async fn carry(
     near: impl AsyncRead + Unpin,
     far: impl AsyncWrite + Unpin,
-    (line, back): (&Line, &Line),
-    alarm: &Alarm,
+    line: &Line,
+    back: &Line,
+    alarm: &PreciseTimer,
     not_before: Instant,
 ) -> Result<(), Broken> {
     let (sender, receiver) = unbounded_channel();
@@ -58,7 +59,7 @@ async fn take(
     loop {
         let read = tokio::select! {
             read = near.read(&mut buffer) => read,
-            // The writing half has ended.
+            // Stop reading, because the task that writes to the far end has ended.
             () = sender.closed() => return,
         };
         let bytes = read.as_ref().copied().unwrap_or(0);
@@ -67,7 +68,8 @@ async fn take(
             Ok(0) => InTransit::End,
             Err(_) => InTransit::Break,
             Ok(bytes) => {
-                // Charge a minimum, because a tiny chunk costs more memory than its bytes.
+                // Charge a minimum against the limit on bytes in flight, because a tiny chunk costs more memory than
+                // its bytes.
                 let charge = bytes.max(CHUNK_CHARGE_MIN) as u32;
                 let Ok(permit) = Arc::clone(&quota).acquire_many_owned(charge).await else { return };
                 InTransit::Bytes { bytes: Bytes::copy_from_slice(&buffer[..bytes]), _permit: permit }
@@ -83,7 +85,7 @@ async fn take(
 async fn give(
     mut far: impl AsyncWrite + Unpin,
     mut receiver: UnboundedReceiver<(Instant, InTransit)>,
-    alarm: &Alarm,
+    alarm: &PreciseTimer,
     back: &Line,
 ) -> Result<(), Broken> {
     while let Some((at, in_transit)) = receiver.recv().await {
@@ -125,7 +127,7 @@ mod tests {
 
     #[tokio::test]
     async fn order_is_kept_under_jitter_and_the_end_comes_last() {
-        let (alarm, line) = (Alarm::start().unwrap(), line(DELAY, None));
+        let (alarm, line) = (PreciseTimer::start().unwrap(), line(DELAY, None));
         let ((mut client, near), (far, mut server)) = (duplex(1 << 16), duplex(1 << 16));
         let sending = async {
             for number in 0..200_u8 {
@@ -139,7 +141,7 @@ mod tests {
             server.read_to_end(&mut all).await.unwrap();
             all
         };
-        let all = async { tokio::join!(sending, carry(near, far, (&line, &line), &alarm, Instant::now()), receiving) };
+        let all = async { tokio::join!(sending, carry(near, far, &line, &line, &alarm, Instant::now()), receiving) };
         let ((), carried, all) = timeout(DEADLINE, all).await.unwrap();
         assert_eq!(carried, Ok(()));
         assert_eq!(all, (0..200).collect::<Vec<u8>>());
@@ -147,9 +149,9 @@ mod tests {
 
     #[tokio::test]
     async fn a_far_end_that_does_not_read_stops_the_near_one() {
-        let (alarm, line) = (Alarm::start().unwrap(), line(Duration::ZERO, None));
+        let (alarm, line) = (PreciseTimer::start().unwrap(), line(Duration::ZERO, None));
         let ((mut client, near), (far, server)) = (duplex(1 << 16), duplex(1 << 16));
-        let carrying = tokio::spawn(async move { carry(near, far, (&line, &line), &alarm, Instant::now()).await });
+        let carrying = tokio::spawn(async move { carry(near, far, &line, &line, &alarm, Instant::now()).await });
         let mut taken = 0;
         let chunk = vec![1; 1 << 16];
         while taken < 4 << 20 {

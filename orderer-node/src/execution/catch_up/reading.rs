@@ -1,4 +1,4 @@
-//! A reader's connection to one source.
+//! This node's connection to another node, the *source*, from which it fetches missing blocks.
 
 use std::time::Duration;
 
@@ -14,8 +14,8 @@ use tokio::time::{Instant, timeout};
 use super::limits::CLOSING_MAX;
 use super::source::Connection;
 
-/// An open connection to a source that has accepted the read request.
-pub(super) struct Reading {
+/// An open connection to a node that has agreed to serve blocks to this node.
+pub(super) struct SourceConnection {
     reader: FrameReader<ReadHalf<Box<dyn Connection>>>,
     writer: FrameWriter<WriteHalf<Box<dyn Connection>>>,
 }
@@ -33,8 +33,8 @@ pub(super) enum ReadingError {
     Garbage(String),
 }
 
-impl Reading {
-    /// Sends the read request and waits for the welcome.
+impl SourceConnection {
+    /// Opens the protocol on `io`: asks to read the blocks of `group`, and waits until the other node accepts.
     pub(super) async fn begin(io: Box<dyn Connection>, group: GroupId) -> Result<Self, ReadingError> {
         let (reading, writing) = tokio::io::split(io);
         let mut reading =
@@ -60,7 +60,7 @@ impl Reading {
         }
     }
 
-    /// The next message, unless nothing of it comes for `silence_max`, or it takes longer than `time_max`.
+    /// Reads the next message. `None` if no byte of it arrives for `silence_max`, or it takes longer than `time_max`.
     pub(super) async fn next_within(
         &mut self,
         silence_max: Duration,
@@ -78,7 +78,7 @@ impl Reading {
 
     /// Closes the connection cleanly, so that the source does not consider it broken.
     pub(super) async fn close(mut self) {
-        // If closing times out, the source sees a broken connection.
+        // Ignore a timeout. The other node then merely sees a broken connection.
         let _ = timeout(CLOSING_MAX, self.writer.shutdown()).await;
     }
 
@@ -115,7 +115,7 @@ mod tests {
         for (time_max, arrives) in [(120, true), (5, false)] {
             let (ours, mut theirs) = tokio::io::duplex(1000);
             theirs.write_all(&Told::Welcome.encode()).await.unwrap();
-            let mut reading = Reading::begin(Box::new(ours), GroupId([1; 32])).await.unwrap();
+            let mut reading = SourceConnection::begin(Box::new(ours), GroupId([1; 32])).await.unwrap();
             let dripping = async {
                 for byte in Told::End(7).encode() {
                     tokio::time::sleep(Duration::from_secs(1)).await;

@@ -1,4 +1,4 @@
-//! Asks the sources for the metadata values of blocks that came without a certificate.
+//! Asks the other members which metadata value they have signed, for fetched blocks that came without a certificate.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -8,19 +8,20 @@ use futures::stream::{FuturesUnordered, StreamExt as _};
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 
-use super::reading::Reading;
+use super::reading::SourceConnection;
 use super::shared::Shared;
 use super::source::BlockSource;
 use super::store::BlockStore;
 
-/// Asks the sources until the metadata values of `blocks` are known, or no source is left to ask.
+/// Asks the other members until it is clear which metadata value to sign for each of `blocks`, or nobody is left to
+/// ask.
 pub(super) async fn collect(shared: &Shared, store: &BlockStore, blocks: Range<u64>, answer_timeout: Duration) {
-    let poll = Poll { shared, store, answer_timeout, places: Semaphore::new(shared.group.view().f() + 1) };
+    let query = MetadataQuery { shared, store, answer_timeout, places: Semaphore::new(shared.group.view().f() + 1) };
     let mut asked = FuturesUnordered::new();
     for source in &shared.sources {
-        asked.push(poll.ask_twice(source, blocks.clone()));
+        asked.push(query.ask_twice(source, blocks.clone()));
     }
-    while poll.first_unclear(&blocks).is_some() {
+    while query.first_unclear(&blocks).is_some() {
         if asked.next().await.is_none() {
             store.votes().settle(blocks);
             return;
@@ -28,16 +29,16 @@ pub(super) async fn collect(shared: &Shared, store: &BlockStore, blocks: Range<u
     }
 }
 
-struct Poll<'a> {
+struct MetadataQuery<'a> {
     shared: &'a Shared,
     store: &'a BlockStore,
     answer_timeout: Duration,
-    /// Limits the sources that are read at once, since each costs the memory of a block. With `f + 1` permits, faulty
-    /// sources cannot hold them all.
+    /// Limits how many members are read from at once, since each costs the memory of a block. With `f + 1` permits,
+    /// faulty members cannot hold them all.
     places: Semaphore,
 }
 
-impl Poll<'_> {
+impl MetadataQuery<'_> {
     fn first_unclear(&self, blocks: &Range<u64>) -> Option<u64> {
         self.store.votes().first_unclear(blocks.clone())
     }
@@ -49,12 +50,12 @@ impl Poll<'_> {
         }
     }
 
-    /// Records one source's metadata values. Returns `None` if the source fails, and leaves in `blocks` the range that
-    /// it has yet to answer.
+    /// Asks one member for `blocks`, and records their metadata values. Returns `None` if the member fails, and leaves
+    /// in `blocks` the range that it has yet to answer.
     async fn ask(&self, source: &BlockSource, blocks: &mut Range<u64>) -> Option<()> {
         let _place = self.places.acquire().await.ok()?;
         let group = self.shared.group.id();
-        let beginning = async { Reading::begin(source.dial().await?, group).await };
+        let beginning = async { SourceConnection::begin(source.dial().await?, group).await };
         let mut reading = timeout(self.answer_timeout, beginning).await.ok()?.ok()?;
         while let Some(from) = self.first_unclear(blocks) {
             blocks.start = from;
@@ -68,8 +69,8 @@ impl Poll<'_> {
                 self.store.votes().record(given.number, source.record().replica(), &given.signatures);
                 blocks.start += 1;
             }
-            // Skip a block that the source has pruned. Its answers still count for later blocks, which may need our
-            // signature.
+            // If the member sent nothing, it has pruned block `from`. Skip that block: the member's answers still count
+            // for later blocks, which may need our signature.
             blocks.start = blocks.start.max(from + 1);
         }
         reading.close().await;

@@ -4,17 +4,17 @@ use fabric_proto::common::{HeaderType, Status};
 use frontend_shim::channels::traffic::BroadcastSnapshot;
 
 use super::families::{DEFAULT_BUCKETS, Families};
-use super::ordered::{Ordered, distributions, samples};
+use super::ordered::{OrderedChannel, distributions, samples};
 use crate::status::OrderingReport;
 
-pub(super) fn render(families: &mut Families, ordered: &[Ordered<'_>]) {
+pub(super) fn render(families: &mut Families, ordered: &[OrderedChannel<'_>]) {
     let channels: Vec<_> = ordered.iter().copied().filter(|it| it.channel.is_etcdraft).collect();
     leadership(families, &channels);
     proposals(families, &channels);
     storage(families, &channels);
 }
 
-fn leadership(families: &mut Families, channels: &[Ordered<'_>]) {
+fn leadership(families: &mut Families, channels: &[OrderedChannel<'_>]) {
     let each = |value: fn(&OrderingReport) -> u64| samples(channels, |it| value(&it.report.ordering));
     families.gauge(
         "consensus_etcdraft_is_leader",
@@ -40,12 +40,13 @@ fn leadership(families: &mut Families, channels: &[Ordered<'_>]) {
     );
 }
 
-/// A leader of Raft steps down when it loses its quorum, and alerts rely on that. Ours keeps its regency.
+/// Whether Raft's metrics should show a leader. A Raft leader steps down when it loses its quorum, and alerts rely on
+/// that. Our leader stays in office, so the quorum is checked here.
 const fn has_leader(group: &OrderingReport) -> bool {
     group.is_synced && group.has_quorum
 }
 
-fn proposals(families: &mut Families, channels: &[Ordered<'_>]) {
+fn proposals(families: &mut Families, channels: &[OrderedChannel<'_>]) {
     let each = |counts: fn(&BroadcastSnapshot) -> bool| {
         samples(channels, |it| it.broadcast.iter().filter(|answers| counts(answers)).map(proposed).sum())
     };
@@ -66,14 +67,14 @@ fn proposals(families: &mut Families, channels: &[Ordered<'_>]) {
     );
 }
 
-/// How many of these envelopes were offered to the group, or turned away because it cannot take any. Those that are at
-/// fault themselves never reach Fabric's consensus.
+/// How many of these Broadcast envelopes count as Raft proposals: those that were offered to the group, or turned away
+/// because it cannot take any. Invalid envelopes do not count, because they never reach Fabric's consensus.
 fn proposed(answers: &BroadcastSnapshot) -> u64 {
     let is_unavailable = answers.status == Status::ServiceUnavailable.as_str_name();
     if is_unavailable { answers.processed } else { answers.enqueue_duration.count }
 }
 
-fn storage(families: &mut Families, channels: &[Ordered<'_>]) {
+fn storage(families: &mut Families, channels: &[OrderedChannel<'_>]) {
     families.gauge(
         "consensus_etcdraft_committed_block_number",
         "Number of the newest block.",

@@ -1,13 +1,13 @@
 //! The metrics of Fabric's SmartBFT, for channels of type `BFT`.
 //!
-//! Its view is our regency, its batch is a block, and its request pool holds the requests of frontends.
+//! SmartBFT's view is our regency, its batch is a block, and its request pool holds the requests of frontends.
 
 use fabric_proto::common::Status;
 
 use super::families::{Families, STORE_BUCKETS, Sample};
-use super::ordered::{Ordered, distributions, samples};
+use super::ordered::{OrderedChannel, distributions, samples};
 
-pub(super) fn render(families: &mut Families, ordered: &[Ordered<'_>]) {
+pub(super) fn render(families: &mut Families, ordered: &[OrderedChannel<'_>]) {
     let channels: Vec<_> = ordered.iter().copied().filter(|it| !it.channel.is_etcdraft).collect();
     views(families, &channels);
     batches(families, &channels);
@@ -24,7 +24,7 @@ pub(super) fn render(families: &mut Families, ordered: &[Ordered<'_>]) {
     );
 }
 
-fn views(families: &mut Families, channels: &[Ordered<'_>]) {
+fn views(families: &mut Families, channels: &[OrderedChannel<'_>]) {
     let begun = || samples(channels, |it| it.group.regency_begun);
     families.gauge("consensus_smartbft_view_number", "The last regency that has begun. Per group.", begun());
     families.gauge("consensus_smartbft_viewchange_real_view", "The last regency that has begun. Per group.", begun());
@@ -58,7 +58,7 @@ fn views(families: &mut Families, channels: &[Ordered<'_>]) {
     );
 }
 
-fn batches(families: &mut Families, channels: &[Ordered<'_>]) {
+fn batches(families: &mut Families, channels: &[OrderedChannel<'_>]) {
     families.counter(
         "consensus_smartbft_view_count_batch_all",
         "Blocks cut.",
@@ -93,7 +93,7 @@ fn batches(families: &mut Families, channels: &[Ordered<'_>]) {
     );
 }
 
-fn pool(families: &mut Families, channels: &[Ordered<'_>]) {
+fn pool(families: &mut Families, channels: &[OrderedChannel<'_>]) {
     families.gauge(
         "consensus_smartbft_pool_count_of_elements",
         "Requests that wait to be ordered; each holds one or more envelopes. Per group.",
@@ -110,7 +110,8 @@ fn pool(families: &mut Families, channels: &[Ordered<'_>]) {
         STORE_BUCKETS,
         distributions(channels, |it| it.group.protocol.request_latency),
     );
-    // Fabric's other reason, MAX_BYTES, does not exist here: every envelope that passes the size filter fits.
+    // Fabric's other value of the label `reason`, MAX_BYTES, does not occur here: every envelope that passes the size
+    // filter fits into a request.
     let failed = channels.iter().map(|it| {
         let unavailable = it.broadcast.iter().filter(|it| it.status == Status::ServiceUnavailable.as_str_name());
         let offered: u64 = unavailable.map(|answers| answers.enqueue_duration.count).sum();
