@@ -103,7 +103,8 @@ pub enum Command {
 }
 
 impl Command {
-    /// Runs it, and prints what it has to say, also if it fails. `own_socket` is asked if no flag names one.
+    /// Runs the command and prints its output, also if it fails. `own_socket` gives the status socket if no flag names
+    /// one.
     ///
     /// # Errors
     /// The node cannot be reached, or refuses.
@@ -112,7 +113,7 @@ impl Command {
         let (runtime, mut report) =
             (tokio::runtime::Builder::new_current_thread().enable_all().build()?, String::new());
         let ended = runtime.block_on(self.run(ShortPath::to(&socket).path(), &mut report));
-        // A reader such as `head` may have gone.
+        // Ignore a write error: a reader such as `head` may have closed the pipe.
         let _ = std::io::stdout().write_all(in_lines(&report).as_bytes());
         ended
     }
@@ -136,7 +137,7 @@ impl Command {
                 let disposal = match (discard, last_copy) {
                     (true, true) => Disposal::DiscardLastCopy,
                     (true, false) => Disposal::Discard,
-                    // The node has another working directory.
+                    // Send an absolute path, because the node has another working directory.
                     (false, _) => Disposal::Archive(archive.map(std::path::absolute).transpose()?),
                 };
                 command(socket, &prune::route(&channel, below, &disposal)?).await?

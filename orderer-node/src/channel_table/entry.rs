@@ -20,9 +20,10 @@ pub(crate) enum Entry {
     Consenter {
         group: GroupId,
         channel: Arc<JoinedChannel>,
-        /// Set if the channel came with a chain of Fabric's orderers, which the group had still to continue.
+        /// Set if the channel is taken over from Fabric's orderers and its group had yet to continue the chain. Holds
+        /// the members that the takeover waits for.
         takeover: Option<Awaited>,
-        /// True while the last search for a move shows that the other members have another chain.
+        /// True while the last comparison with the other members shows that they have different blocks than this node.
         is_contradicted: Arc<AtomicBool>,
         guard_findings: Arc<FindingsCache>,
         /// These tasks wait for the channel to move, and for the group to continue a chain that was taken over.
@@ -32,12 +33,13 @@ pub(crate) enum Entry {
         following: Following,
         _tasks: Vec<AbortOnDropHandle<()>>,
     },
-    /// The channel's group has, or may have, another chain of the same name.
+    /// This node does not order the channel yet, because its group's state holds, or may hold, another chain of the
+    /// same name.
     HeldBack {
         group: GroupId,
         height: u64,
     },
-    /// The blocks are here, and the node is changing its role or its group.
+    /// The ledger is here, but the node is between two roles or two groups.
     Changing {
         relation: ConsensusRelation,
         height: u64,
@@ -52,7 +54,8 @@ pub(crate) enum Entry {
 }
 
 impl Entry {
-    /// May clients take this node for an orderer of the channel? Nobody is sent to a plain follower.
+    /// May clients expect this node to serve the channel? False for a follower that is not meant to be a consenter,
+    /// because no client is sent to such a node.
     pub(crate) fn is_expected(&self) -> bool {
         match self {
             Self::Consenter { .. } | Self::HeldBack { .. } | Self::Failed { .. } => true,
@@ -65,8 +68,9 @@ impl Entry {
         }
     }
 
-    /// The relation and the height. The caller fills in the status from the verdict. `collects` says whether this node
-    /// serves clients and so collects certificates. If so, only certified blocks count towards the height.
+    /// This node's relation to the channel and its ledger height. The caller fills in the status from the health
+    /// checks. `collects` says whether this node serves clients and so collects block certificates. If so, only
+    /// certified blocks count towards the height.
     pub(crate) fn info(&self, id: &ChannelId, collects: bool) -> ChannelInfo {
         let height = |ledger: &Ledger| if collects { ledger.certified_height() } else { ledger.height() };
         let (relation, height) = match self {
@@ -89,5 +93,6 @@ impl Entry {
     }
 }
 
-/// The addresses of the members that a takeover waits for. Clones share them.
+/// The addresses of the members whose newest block this node must learn before it continues a chain of Fabric's
+/// orderers. Clones share the list.
 pub(crate) type Awaited = Arc<ArcSwap<Vec<String>>>;

@@ -1,4 +1,5 @@
-//! What the guard ([`channel_life::guard`]) finds in the configuration of a channel that this node orders.
+//! Caches the warnings that the configuration checks ([`channel_life::guard`]) give for a channel that this node
+//! orders.
 
 use std::sync::Arc;
 
@@ -12,7 +13,8 @@ use mod_smart::settings::GroupSettings;
 
 use crate::warning::{Subject, Warning};
 
-/// Keeps the findings about one channel, because every probe asks for them, and the guard verifies certificates.
+/// Caches the warnings about one channel's configuration. Every health probe asks for them, and computing them verifies
+/// certificates.
 #[derive(Debug)]
 pub(crate) struct FindingsCache {
     pub(crate) channel: Arc<Channel>,
@@ -25,7 +27,7 @@ pub(crate) struct Findings {
     /// The config sequence and the signers from which the findings were computed.
     inputs: (u64, Arc<Signers>),
     pub(crate) warnings: Vec<Warning>,
-    /// See [`guard::sole_endpoint`].
+    /// The only endpoint that the channel's peers can use, if there is just one. See [`guard::sole_endpoint`].
     pub(crate) sole_endpoint: Option<String>,
 }
 

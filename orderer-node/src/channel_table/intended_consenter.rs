@@ -1,8 +1,9 @@
 //! Finds the consenter that this node is meant to be, although its keys are not that consenter's.
 //!
 //! A node does not know the address at which others reach it, and the names in its certificate may be those of a whole
-//! domain. So it dials the consenters' addresses: where its own TLS key answers, it has reached itself. On type BFT a plain
-//! follower may share that key with a consenter, so there it also sends a random number, and sees whether that arrives.
+//! domain. So it dials the consenters' addresses: where its own TLS key answers, it has reached itself. On type BFT a
+//! plain follower may share that key with a consenter, so there it also sends a random number, and sees whether that
+//! arrives.
 
 use std::fmt;
 use std::sync::OnceLock;
@@ -26,11 +27,13 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 #[derive(Debug)]
 pub(crate) struct IntendedConsenter {
     consenter: Consenter,
-    /// Does the channel name this node's TLS key for it? Otherwise that key only answers at its address.
+    /// Does the channel configuration list this node's TLS key for the consenter? If not, the match rests only on that
+    /// key answering at the consenter's address.
     is_key_named: bool,
-    /// A group that does not exist, which this node inquires about at the consenter's address.
+    /// A random group id. This node sends an inquiry about it to the consenter's address, to see whether the inquiry
+    /// arrives at this node itself.
     probe: GroupId,
-    /// Which node has received the probe.
+    /// Whether the probe that was sent to the consenter's address arrived at this node or at another one.
     holder: OnceLock<Holder>,
 }
 
@@ -55,7 +58,8 @@ impl IntendedConsenter {
         Some(Self { consenter: consenter.clone(), is_key_named, probe, holder: OnceLock::new() })
     }
 
-    /// On type etcdraft no plain follower has the key that answers at a consenter's address.
+    /// Is the match more than a guess? It is on type etcdraft, where the TLS key identifies a consenter, so that no
+    /// plain follower has the key that answers at a consenter's address.
     pub(crate) const fn is_certain(&self) -> bool {
         self.consenter.identity.is_none()
     }
@@ -92,12 +96,13 @@ impl TlsKeys {
         self.client_key.as_ref().map(|key| key.der().clone()).unwrap_or_default()
     }
 
-    /// Does this consenter's enrolment key stand in for its TLS keys?
+    /// Can this node link as consenter `us` with any TLS key, because its enrolment key vouches for that key?
     fn is_vouched_for(&self, us: &Consenter) -> bool {
         us.identity.is_some() && self.client.delegated().is_some()
     }
 
-    /// Which TLS key of this node is not the one that the configuration gives it, if that keeps the node from linking.
+    /// Describes the TLS key of this node that differs from the one configured for consenter `us`. `None` if no such
+    /// difference keeps the other nodes from accepting its links.
     pub(crate) fn mismatch(&self, us: &Consenter) -> Option<String> {
         if self.is_vouched_for(us) {
             return None;
@@ -117,7 +122,8 @@ impl TlsKeys {
         ))
     }
 
-    /// Looks among these consenters, each with the address to dial. Does not end while one that may be us is silent.
+    /// Finds the consenter that has this node's TLS server key, by the configuration or by dialling its address. Keeps
+    /// trying while an address that may be this node's does not answer.
     pub(crate) async fn find_intended_consenter(
         &self,
         mut consenters: Vec<(&Consenter, String)>,
@@ -126,7 +132,7 @@ impl TlsKeys {
         match consenters.iter().map(|(consenter, _)| *consenter).filter(has_our_key).collect::<Vec<_>>()[..] {
             [] => {}
             [only] => return IntendedConsenter::of(only, true),
-            // A key that nodes share does not tell them apart.
+            // Several consenters share this TLS key, so it does not tell which of them this node is.
             _ => return None,
         }
         let (key, mut pause) = (self.server_key.as_ref()?, PAUSE_MIN);
@@ -148,7 +154,8 @@ impl TlsKeys {
         }
     }
 
-    /// Sends the probe to the address until some node answers.
+    /// Finds out whether the intended consenter's address leads to this node, by sending the probe there until some
+    /// node answers.
     pub(crate) async fn find_holder(&self, intended: &IntendedConsenter, address: &str, channel: &ChannelId) {
         let inquiry = Inquiry { group: intended.probe, members: intended.probe, channel: channel.clone() };
         let frame = encode_frame(Inquiry::KIND, &[&inquiry.encode()]);
@@ -156,14 +163,16 @@ impl TlsKeys {
             self.server_key.as_ref().filter(|_| !intended.is_certain() && intended.holder.get().is_none())
         {
             match tokio::time::timeout(PROBE_TIME_MAX, self.is_answered(intended, address, key, &frame)).await {
-                // This node notes the probe before it answers.
+                // This node records its own probe before it answers. So if nothing is recorded yet, another node has
+                // answered.
                 Ok(true) => _ = intended.holder.set(Holder::Another),
                 _ => tokio::time::sleep(PROBE_PAUSE).await,
             }
         }
     }
 
-    /// Another TLS key counts only if the consenter vouches for it: it may be that of an ingress without a route.
+    /// Sends the probe, and returns whether a node has answered. A server with another TLS key than ours counts only if
+    /// the consenter's enrolment key vouches for it, because it may be an ingress without a route.
     async fn is_answered(&self, intended: &IntendedConsenter, address: &str, key: &Spki, frame: &[u8]) -> bool {
         let vouching = enrolment_key_of(&intended.consenter);
         let Ok(mut stream) = self.dial(address, key, vouching.as_ref()).await else { return false };
@@ -214,7 +223,8 @@ impl fmt::Display for IntendedConsenter {
 const SERVER_CERTIFICATE: &str = "General.TLS.Certificate or General.Cluster.ServerCertificate";
 const CLIENT_CERTIFICATE: &str = "General.Cluster.ClientCertificate";
 
-/// The listener of a node that starts, or the route to it, may not be up yet.
+/// The first pause before silent consenters are dialled again. It is short, because the listener of a starting node, or
+/// the route to it, may come up soon.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(600);
 const PROBE_TIME_MAX: Duration = Duration::from_secs(10);

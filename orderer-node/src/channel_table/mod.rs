@@ -23,11 +23,11 @@ use self::guard_findings::Findings;
 use self::rejoins::GroupsToRejoin;
 use crate::execution::joined::JoinedChannel;
 
-/// The table with the right to change it.
+/// The table of this process's channels, with the right to change it.
 #[derive(Debug, Default)]
 pub(crate) struct ChannelTable(ChannelView);
 
-/// Read access to the table. Clones see the same table.
+/// Read access to the table of this process's channels. Clones see the same table.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ChannelView {
     entries: Arc<Mutex<BTreeMap<ChannelId, Entry>>>,
@@ -57,7 +57,7 @@ impl Deref for ChannelTable {
 }
 
 impl ChannelView {
-    /// The table stays locked until the result is dropped.
+    /// The role of this process in each channel. The table stays locked until the result is dropped.
     pub(crate) fn entries(&self) -> impl Deref<Target = BTreeMap<ChannelId, Entry>> + '_ {
         self.lock()
     }
@@ -101,7 +101,7 @@ impl ChannelView {
         self.entries().iter().filter_map(|(id, entry)| Some((id.clone(), Arc::clone(entry.ledger()?)))).collect()
     }
 
-    /// What the guard finds in a channel that this node orders.
+    /// The warnings about the configuration of a channel that this node orders.
     pub(crate) fn guard_findings(&self, id: &ChannelId) -> Option<Arc<Findings>> {
         let cache = match self.entries().get(id)? {
             Entry::Consenter { guard_findings, .. } => Arc::clone(guard_findings),

@@ -32,7 +32,7 @@ impl GroupsToRejoin {
         expected.map(|(group, rejoin)| (*group, rejoin.span.config.channel_id().clone())).collect()
     }
 
-    /// Notes the group of a span that a channel has left.
+    /// Remembers a group that used to order a channel, with `span`, the range of blocks that it ordered.
     pub(crate) fn add(&self, group: GroupId, span: &ConsenterSpan) {
         let rejoin = Rejoin {
             span: span.clone(),
@@ -40,7 +40,7 @@ impl GroupsToRejoin {
             delivered: InstanceId(0),
             next_query_at: Instant::now() + QUERY_INTERVAL,
         };
-        // Each later move names the group again, and must not undo what has been found out about the group.
+        // Each later move of a channel adds the group again, which must not reset what is known about the readmission.
         self.lock().entry(group).and_modify(|known| known.span = span.clone()).or_insert(rejoin);
     }
 
@@ -55,8 +55,8 @@ impl GroupsToRejoin {
         }
     }
 
-    /// Extends the wait while the group decides: a readmission takes a checkpoint's worth of decisions, however slowly
-    /// they come. Returns whether to ask the members again.
+    /// Extends the wait for readmission while the group makes decisions: a readmission takes a checkpoint's worth of
+    /// decisions, however slowly they come. Returns whether to ask the members again if they can readmit this node.
     pub(crate) fn note_progress(&self, group: &GroupState) -> bool {
         let (mut all, now) = (self.lock(), Instant::now());
         let Some(rejoin) = all.get_mut(&group.id) else { return false };
@@ -79,6 +79,6 @@ impl GroupsToRejoin {
 /// After so long without a decision, a node stops telling its operator to wait for a former group.
 const READMITTED_WITHIN: Duration = Duration::from_secs(60);
 
-/// How long a group may decide nothing before its members are asked. A node that is restored from before a move starts
-/// the former group without asking them first.
+/// How long a former group may decide nothing before this node asks its members whether they can readmit it. A node
+/// that is restored from before a move starts the former group without asking them first.
 const QUERY_INTERVAL: Duration = Duration::from_secs(10);

@@ -34,7 +34,7 @@ pub struct Administration {
 }
 
 impl Administration {
-    /// Why a channel that is joined is not served, unless that is as it should be.
+    /// The reason why a joined channel has failed and is not served here. `None` if it is served or has not failed.
     fn out_of_service(&self, id: &ChannelId) -> Option<String> {
         if self.channels.find(id.as_str()).is_some() || self.registrar.info(id)?.status != ChannelStatus::Failed {
             return None;
@@ -42,8 +42,8 @@ impl Administration {
         self.registrar.failure(id).map(|why| format!("channel {id} is out of service at this node: {why}"))
     }
 
-    /// Fabric's followers give no blocks, but a consenter that was removed from a BFT channel does. So on that type
-    /// every follower does, once it is onboarded.
+    /// The ledger from which `osnadmin` may fetch blocks. Fabric's followers give no blocks, but a consenter that was
+    /// removed from a BFT channel does. So on type BFT every follower here gives blocks once it is onboarded.
     fn readable_ledger(&self, id: &ChannelId, info: &ChannelInfo) -> Result<Arc<Ledger>, FetchError> {
         if let Some(channel) = self.channels.find(id.as_str()) {
             return Ok(Arc::clone(channel.ledger()));
@@ -121,7 +121,7 @@ fn overdue(id: &ChannelId) -> FetchError {
     FetchError::Unavailable(format!("the ledger of channel {id} has given no block within {seconds} s; {cause}"))
 }
 
-/// A block that clients may see. Reads files.
+/// Reads the chosen block from the disk. Only certified blocks are given out.
 fn read(ledger: &Ledger, which: BlockChoice) -> Result<Bytes, FetchError> {
     let newest = ledger.certified_height().saturating_sub(1);
     let number = match which {
@@ -147,5 +147,5 @@ fn last_config(encoded: &Bytes) -> Result<u64, FetchError> {
     last_config_index(&block).map_err(|error| unreadable(error.to_string()))
 }
 
-/// Ends before the HTTP server gives up on the request.
+/// How long a fetch waits for the ledger. It is shorter than the HTTP server's timeout, so the caller learns the cause.
 const READ_WAIT_MAX: Duration = Duration::from_secs(100);

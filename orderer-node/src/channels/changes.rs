@@ -56,7 +56,8 @@ impl Registrar {
         };
         let work = || Work::Channel(id.clone(), "checking its join");
         deadline.lock(&self.life, work()).await.map_err(JoinError::Unavailable)?.may_join(&id).map_err(refused)?;
-        // A member that does not answer must not hold up the other channels' moves.
+        // Ask the group's members without holding the lock on changes, so that a silent member does not hold up the
+        // moves of other channels.
         let first_group = self.check_first_group(&join).await;
         let mut life = deadline.lock(&self.life, work()).await.map_err(JoinError::Unavailable)?;
         life.may_join(&id).map_err(refused)?;
@@ -110,14 +111,16 @@ impl Registrar {
         })
     }
 
-    /// Does [`Self::list`] have the channel of this config block, or do the warnings say that its chain is missing?
+    /// Is the channel of this config block either in [`Self::list`], or reported as one whose write-ahead log from
+    /// Fabric's orderer is here without its blocks?
     pub(crate) fn reports_channel_of(&self, block: Bytes) -> bool {
         let Ok(join) = JoinBlock::decode(block) else { return false };
         let id = join.config.channel_id();
         self.health.fabric_logs.without_chain().contains_key(id) || self.table.entries().contains_key(id)
     }
 
-    /// Could a join with this configured block give up the chain of a channel that was removed here?
+    /// Would joining this block, which the settings name, restart a channel that was removed here? That could make the
+    /// group give up the channel's earlier chain.
     pub(crate) fn would_begin_again(&self, block: Bytes) -> bool {
         let Ok(join) = JoinBlock::decode(block) else { return false };
         let may_close = ordering_group_after(&join.config, 0, self.hosting.settings())
@@ -136,7 +139,7 @@ impl Registrar {
         {
             return Ok(());
         }
-        // Fabric's tests compare all of this text.
+        // Keep this error text as it is: Fabric's tests compare all of it.
         if let Err(RaftMetadataError::ElectionTick { election, heartbeat }) = check_raft_metadata(&join.config) {
             return Err(format!(
                 "failed to determine cluster membership from join-block: failed to validate config metadata of ordering \
@@ -153,7 +156,8 @@ impl Registrar {
         })
     }
 
-    /// Consents to a level in all groups, for good. Returns the highest level to which the operator has consented.
+    /// Irrevocably consents to a level (a version of the rules) in all groups. Returns the highest level to which the
+    /// operator has consented.
     pub(crate) async fn consent_to(&self, level: Level) -> anyhow::Result<Level> {
         anyhow::ensure!(
             level > Level::FIRST,

@@ -2,8 +2,8 @@
 //!
 //! A node does this when it joins from a later block (onboarding), and on a channel where it is no consenter. It reads
 //! from one source at a time and verifies as a peer does: each block needs the next number and hash, and a signature
-//! set that satisfies BlockValidation under the configuration in force. Where one signature does that, it needs
-//! [more](signers). [`Turns`] decides whom it asks, and when it gives up.
+//! set that satisfies BlockValidation under the configuration in force. Where one signature does that, the module
+//! [`signers`] demands more. [`Turns`] decides whom it asks, and when it gives up.
 
 mod certificates;
 mod on_demand;
@@ -41,7 +41,7 @@ use crate::ledgers::queries::tip_of;
 use crate::ledgers::sources::{Puller, Source, better_answers, witnesses};
 use crate::tasks::spawn_blocking;
 
-/// One channel that is followed.
+/// The task that pulls the blocks of one followed channel.
 #[derive(Debug)]
 pub(crate) struct Follower {
     pub(crate) join: JoinBlock,
@@ -49,16 +49,17 @@ pub(crate) struct Follower {
     /// The first block to pull.
     pub(crate) next: u64,
     pub(crate) registrar: Weak<Registrar>,
-    /// The config sequence that was surveyed last, and whether this node is a consenter under it.
+    /// Caches whether this node may order the channel, with the config sequence for which that was read from the disk.
     pub(crate) role: Mutex<Option<(u64, bool)>>,
     pub(crate) keys: OurKeys,
     pub(crate) puller: Puller,
     pub(crate) progress: Arc<Progress>,
-    /// Where among the sources to begin, so that each attempt begins with another one.
+    /// The offset of the first source to ask. Each new attempt to follow the channel begins with another source.
     pub(crate) attempt: usize,
     /// Did the ledger lack the join block when the follower began?
     pub(crate) is_onboarding: bool,
-    /// Is the channel served meanwhile, and so pulled [`on_demand`]?
+    /// Does this process also serve the channel's clients? Then it pulls only the blocks that are not pushed to it
+    /// (module [`on_demand`]).
     pub(crate) is_served: bool,
     pub(crate) certificates: Certificates,
 }
@@ -81,7 +82,8 @@ impl Progress {
         }
     }
 
-    /// Chooses between the endpoints and the consenters, and returns the newest block of each that answers.
+    /// Returns the newest block of each source that answers. The sources are the channel's endpoints, or its consenters
+    /// if too few endpoints answer.
     pub(crate) async fn find_sources(&self, puller: &Puller, config: &ChannelConfig) -> BTreeMap<String, Tip> {
         let (asked, consenters) = (puller.sources(config), puller.consenters(config));
         let are_others = consenters.iter().any(|consenter| asked.iter().all(|it| it.name() != consenter.name()));
@@ -111,24 +113,24 @@ impl Progress {
     }
 }
 
-/// Why a channel is followed no longer.
+/// Why a follower task has ended.
 #[derive(Debug)]
 pub(crate) enum Outcome {
     /// The configuration in force names this node as a consenter, and the join block is stored.
     IsConsenter,
     /// The follower has fetched the join block, and this node is no consenter.
     Onboarded,
-    /// What was pulled is another chain than that of the join block. The ledger is worth nothing.
+    /// The pulled blocks do not lead to the join block. They belong to another chain, so the ledger must be discarded.
     OtherChain {
-        /// The source of its newest block.
+        /// The source that gave the newest of the wrong blocks.
         source: String,
-        /// The pause before the next attempt.
+        /// How long to wait before following the channel again.
         pause: Duration,
     },
 }
 
 impl Follower {
-    /// Follows until there is nothing more to follow.
+    /// Pulls blocks until this node is a consenter, has finished onboarding, or finds that it has pulled another chain.
     ///
     /// # Errors
     /// The ledger cannot be read or written, or holds another history than the orderers or a configured join block.
@@ -165,7 +167,8 @@ impl Follower {
             };
             let failure = match self.pull(source, *last, &turns, &mut position).await {
                 _ if position.next() < self.ledger.first() => continue,
-                // Only a block without a certificate is pulled again.
+                // The pulled block differs from a stored one. Only stored blocks without a certificate are pulled
+                // again.
                 Err(PullEnd::Ledger(LedgerError::Fork { number })) => anyhow::bail!(
                     "the chain has forked: the consenters have certified another block {number} than this node has. \
                      If the channel was recovered without this node, stop it, and see \
@@ -205,7 +208,8 @@ impl Follower {
         }
     }
 
-    /// Can the follower wait this error out? The clients of a served channel may use up the file descriptors for a while.
+    /// Is this ledger error worth a retry? A full disk is, and so is any I/O error on a served channel, whose clients
+    /// may use up the file descriptors for a while. A failed sync never is.
     fn is_transient(&self, error: &LedgerError) -> bool {
         let may_pass = is_full(error) || self.is_served && matches!(error, LedgerError::Io { .. });
         may_pass && !self.ledger.has_failed_sync()
@@ -222,8 +226,8 @@ impl Follower {
             && self.may_order(position.next(), config.sequence())
     }
 
-    /// Could this node order block `next`? Reads files when the config sequence changes. If the reading fails, the answer
-    /// is yes, and the `Life` meets the failure in its own survey.
+    /// Could this node order block `next` as a consenter? Reads files when the config sequence changes. If that fails,
+    /// the answer is yes: the registrar then reads the same files, and reports the failure.
     fn may_order(&self, next: u64, sequence: u64) -> bool {
         let mut known = self.role.lock().unwrap_or_else(PoisonError::into_inner);
         let survey = || {
@@ -265,7 +269,8 @@ impl Follower {
         Ok(sources.into_iter().map(|source| (source, None)).collect())
     }
 
-    /// Pulls from one source, until its turn ends or this node turns out to be a consenter.
+    /// Pulls blocks from one source until its time is up, block `last` is stored, or this node has finished onboarding
+    /// or turns out to be a consenter.
     async fn pull(
         &self,
         source: &Source,
@@ -293,7 +298,8 @@ impl Follower {
         Ok(())
     }
 
-    /// A channel that does not count on this node leaves the last space to those that do.
+    /// Pauses pulling while the disk is nearly full, unless this node serves the channel or is its consenter. That
+    /// leaves the last space to the channels that depend on this node.
     fn check_space(&self) -> Result<(), PullEnd> {
         let lack = self.registrar.upgrade().and_then(|registrar| registrar.channels.room().lack());
         let is_named = || group_of(&self.progress.config.borrow()).is_ok_and(|it| self.keys.membership(&it).is_some());
@@ -335,7 +341,8 @@ fn verify(
 ) -> Result<VerifiedBlock, PullEnd> {
     let number = position.next();
     let refused = |why| PullEnd::Refused { number, why };
-    // First, or one orderer alone could prove another history.
+    // Check the certificate before the hash link. Otherwise a single faulty orderer could make this node believe that
+    // the chain has forked.
     if let Some((certificates, config)) = certificates.zip(position.config()) {
         certificates.check(config, block).map_err(refused)?;
     }
@@ -351,8 +358,8 @@ fn verify(
     Ok(verified)
 }
 
-/// What the newest blocks at these addresses say about our chain, and whether all endpoints have another one. Several
-/// addresses may lead to one orderer.
+/// Compares the newest blocks of other orderers, by address, with our ledger. Also returns whether all endpoints show
+/// another chain. Several addresses may lead to one orderer.
 fn compare(tips: &BTreeMap<String, Tip>, ledger: &Ledger, config: &ChannelConfig) -> (Sources, bool) {
     let differing = tips.iter().filter(|(_, tip)| forks::differing(&Headers(ledger), **tip).is_some());
     let differing: BTreeSet<_> = differing.map(|(address, _)| address.as_str()).collect();
@@ -371,8 +378,8 @@ async fn tips_of(sources: Vec<Source>) -> BTreeMap<String, Tip> {
     join_all(sources.into_iter().map(named_tip)).await.into_iter().flatten().collect()
 }
 
-/// A fast-forward may have replaced the chain that the block was verified against. If a source invented that chain, the
-/// ledger refuses the block, and is none the worse for it.
+/// Stores a verified block. A fast-forward may meanwhile have replaced the chain that the block was verified against.
+/// If a source invented that chain, the ledger refuses the block and stays intact.
 async fn store(ledger: &Arc<Ledger>, number: u64, block: VerifiedBlock) -> Result<VerifiedBlock, PullEnd> {
     let written = Arc::clone(ledger);
     let storing = spawn_blocking(move || block.store(&written).map(|()| block));
@@ -383,11 +390,11 @@ async fn store(ledger: &Arc<Ledger>, number: u64, block: VerifiedBlock) -> Resul
     Ok(stored?)
 }
 
-/// Too few endpoints to include a correct one count as a fork once all have had another chain so many times in a row. A
-/// load balancer may lead to a faulty orderer now and then.
+/// After how many polls in a row in which all endpoints show another chain that counts as a fork, even if they are too
+/// few to include a correct orderer. One poll is not enough: a load balancer may lead to a faulty orderer now and then.
 const CONTRADICTIONS_MAX: u32 = 4;
 
-/// The pause between two queries. Each query costs a connection to every orderer.
+/// The pause between two polls for the other orderers' newest blocks. Each poll costs a connection to every orderer.
 const ASKED_AGAIN_AFTER: Duration = Duration::from_secs(30);
 
 #[cfg(test)]

@@ -1,4 +1,5 @@
-//! Finds the channels that wait for a block which the other orderers may have pruned, and has their ledgers go on.
+//! Finds the channels that wait for a block which the other orderers may have pruned, and gets their ledgers past that
+//! block.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
@@ -12,8 +13,8 @@ use crate::channel_table::entry::Entry;
 use crate::error_text::describe;
 use crate::ledgers::fast_forward::{FastForward, MissingBlock};
 
-/// Fetches the certificate of block `next`, or looks for a later start, for as long as the channel waits for that block.
-/// With `archives_skipped`, the blocks that the ledger loses by a later start are archived.
+/// For as long as the channel waits for block `next`, tries to fetch that block's certificate or to fast-forward the
+/// ledger. With `archives_skipped`, the blocks that the ledger loses by a fast-forward are archived.
 pub(super) async fn get_past(weak: Weak<Registrar>, id: ChannelId, next: u64, archives_skipped: bool) {
     let mut attempts = FastForward::new(next, archives_skipped);
     loop {

@@ -9,7 +9,8 @@
 //! That block is the last that the group ordered, so the node leaves the group and follows the channel to its new
 //! consenters.
 //!
-//! If no move follows our chain because the others have another one, the node stays, and its verdict says so.
+//! If no move follows our chain because the others have another one, the node stays in the group, and reports the fork
+//! in its status.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -43,7 +44,7 @@ use crate::ledgers::queries::{ANSWER_TIMEOUT, BLOCK_TIMEOUT, single_block};
 use crate::ledgers::sources::Source;
 use crate::tasks::spawn_blocking;
 
-/// Runs for as long as the group orders the channel here.
+/// Looks for a move of the channel that this node has missed, for as long as the node orders the channel in `group`.
 pub(crate) async fn watch_for_move(
     reporter: Reporter,
     group: GroupId,
@@ -55,7 +56,7 @@ pub(crate) async fn watch_for_move(
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
         let Some(registrar) = reporter.registrar.upgrade() else { return };
-        // A group that is not attached yet is starting.
+        // A group that is not running yet is about to start, so it does not count as stalled.
         let is_at_work = registrar.hosting.find(group).is_none() || registrar.is_at_work(&channel);
         let compares = missed_move::compares_chains(&registrar.health.judges.last_verdict(id));
         is_contradicted.fetch_and(compares, Ordering::Relaxed);
@@ -92,7 +93,8 @@ impl Registrar {
         let (me, view, sources) = {
             let hosted = self.hosting.find(group)?;
             let host = &hosted.group.sessions;
-            // The configuration has the newest addresses, unless it is already that of the next group.
+            // Take the members' addresses from the channel's configuration, which has the newest ones, unless it
+            // already describes the next group.
             let configured = group_of(&config).ok().filter(|_| host.group.is_of(&config));
             let members = configured.as_ref().unwrap_or(&host.group);
             let of_member = |source: Source| {
@@ -112,9 +114,11 @@ impl Registrar {
         comparing.await.ok()?
     }
 
-    /// Do the orderers prove that the channel has other consenters now?
+    /// Has `group` stopped ordering the channel? True if our own ledger or the other orderers prove a move to other
+    /// consenters.
     async fn has_ended(&self, id: &ChannelId, channel: &JoinedChannel, group: GroupId) -> anyhow::Result<bool> {
-        // During a takeover, later blocks come from the group if it has a quorum.
+        // During a takeover from Fabric's orderers, a group with a quorum supplies the later blocks itself, so no
+        // search is needed.
         if Mark::is_asking(self.store.marked(id)?) && self.hosting.find(group).is_some_and(|hosted| hosted.has_quorum())
         {
             return Ok(false);
@@ -167,7 +171,8 @@ async fn newest_up_to(source: &Source, number: u64) -> anyhow::Result<Tip> {
     Ok(Tip { number: header.number, header_hash: header.hash() })
 }
 
-/// This orderer's first config block behind what is known that names other consenters.
+/// Asks an orderer for its first config block after the `known` chain that changes the consenters, and verifies that
+/// block.
 async fn move_behind(source: &Source, known: &VerifiedChain) -> anyhow::Result<Option<Shown>> {
     let (next, known_config) = (known.next(), known.config().context("the ledger is empty")?);
     let newest = Seek { from: Position::Newest, to: Position::Newest, content: Content::HeadersWithSignatures };
@@ -193,7 +198,7 @@ async fn move_behind(source: &Source, known: &VerifiedChain) -> anyhow::Result<O
     Ok(None)
 }
 
-/// Is this the header of a block that follows what is known?
+/// Checks, header by header, that the block with header `last` descends from the `known` chain.
 async fn follows(blocks: &mut DeliverClient, known: &VerifiedChain, last: &BlockHeader) -> anyhow::Result<()> {
     let (mut previous, mut next) = (known.previous_hash(), known.next());
     blocks.seek(Seek::range(next, last.number).with_content(Content::HeadersWithSignatures)).await?;
@@ -207,8 +212,8 @@ async fn follows(blocks: &mut DeliverClient, known: &VerifiedChain, last: &Block
     Ok(())
 }
 
-/// The interval of looking whether the group is at work.
+/// How often a consenter checks whether its group still works on the channel.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
-/// How long all of them may take together.
+/// How long one search for a missed move may take, over all orderers.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(600);

@@ -1,6 +1,7 @@
-//! Performs the steps of the node's `Life`, and tells it what happens. Nothing is decided here.
+//! Carries out the steps that `Life`, the state machine of this node's channels, asks for, and feeds the results back
+//! to it. Nothing is decided here.
 //!
-//! Whoever holds the lock of the `Life` performs, so steps never overlap.
+//! Only the holder of the lock on the `Life` performs steps, so steps never overlap.
 
 mod following;
 pub(super) mod groups;
@@ -38,28 +39,29 @@ use crate::groups::hosting::Joining;
 use crate::life_lock::{Held, Work};
 use crate::tasks::aside;
 
-/// What a survey was made from, for the steps that follow it.
+/// The join block, ledger and consenter history that were read for a channel. The steps that follow the reading use
+/// them.
 struct SurveyedLedger {
     join: JoinBlock,
     ledger: Arc<Ledger>,
     spans: Vec<ConsenterSpan>,
 }
 
-/// Performs the steps that follow from one input.
+/// Performs the steps with which the channels' state machine, `Life`, answers one input.
 pub(crate) struct Performer<'a> {
     registrar: &'a Arc<Registrar>,
     life: &'a mut Held,
     /// The block of the join that is in progress.
     joining: Option<JoinBlock>,
-    /// What the last survey of each channel has read.
+    /// For each channel, what was last read from its disk to determine this node's role.
     surveyed_ledgers: BTreeMap<ChannelId, SurveyedLedger>,
-    /// The groups that start together, while the node starts.
+    /// While the node starts, collects the channels of each group, so that the group starts once with all of them.
     gathered: Option<BTreeMap<GroupId, Joining>>,
     refusal: Option<Refusal>,
 }
 
 impl Registrar {
-    /// Gives an input that nobody waits for an answer to.
+    /// Gives an input to the channels' state machine and performs the resulting steps. A refusal or error is dropped.
     pub(crate) async fn tell(self: Arc<Self>, input: Input) {
         let mut life = self.life.hold(Work::Node(DECIDING)).await;
         drop(Performer::new(&self, &mut life).run(input).await);
@@ -89,6 +91,8 @@ impl<'a> Performer<'a> {
         self.refusal.map_or(Ok(()), Err)
     }
 
+    /// Gives an input to the channels' state machine, and performs steps until none is left.
+    ///
     /// # Errors
     /// The node cannot start.
     async fn run(&mut self, input: Input) -> anyhow::Result<()> {
@@ -122,7 +126,7 @@ impl<'a> Performer<'a> {
         steps
     }
 
-    /// Returns the step's answer, if it has one.
+    /// Performs one step for a channel. Returns the input that reports the step's result, if it has one.
     async fn perform(&mut self, id: &ChannelId, step: ChannelStep) -> anyhow::Result<Option<Input>> {
         let (registrar, store) = (self.registrar, &self.registrar.store);
         match step {
@@ -141,7 +145,8 @@ impl<'a> Performer<'a> {
                     .unwrap_or_else(|error| tracing::warn!(channel = %id, %error, "cannot write joined/NOTES"));
             }
             ChannelStep::NoteLeft(left) => {
-                // If a power loss took the blocks, the node would still need the group.
+                // Sync the ledger before noting that the channel has left the group. If a power loss took the blocks,
+                // the node would still need the group.
                 registrar.ledgers.opened_ledger(id)?.sync()?;
                 store.note_left(id, &left).context("cannot note which groups the channel has left")?;
             }
@@ -170,7 +175,8 @@ impl<'a> Performer<'a> {
             ChannelStep::Remember(span) => self.remember(id, span)?,
             ChannelStep::Follow { why, next, attempt, relay, stint } => {
                 match relay.map(|span| self.relay(id, span)).transpose() {
-                    // A block that was being pulled during the survey may have moved the channel on.
+                    // A block that was pulled while the ledger was being read may have moved the channel to yet another
+                    // group.
                     Err(_) if self.surveyed(id)?.ledger.certified_height() > next => {
                         return Ok(Some(Input::Event(id.clone(), stint, Event::Moved)));
                     }
@@ -227,7 +233,8 @@ impl<'a> Performer<'a> {
         self.surveyed(id)?.spans.get(at).context("the channel has no such span")
     }
 
-    /// Takes channels into a group, at once or when all have been gathered.
+    /// Adds channels to their group. While the node starts, they are only collected, and the group starts later with
+    /// all of them.
     async fn attach(&mut self, joining: Joining) -> anyhow::Result<()> {
         let Some(gathered) = &mut self.gathered else { return self.registrar.hosting.attach(joining).await };
         match gathered.get_mut(&joining.group.id()) {
@@ -237,7 +244,8 @@ impl<'a> Performer<'a> {
         Ok(())
     }
 
-    /// A group that all its channels have left, perhaps years ago, must not keep the others from starting.
+    /// Starts the groups that were collected while the node starts. The failure of a group that all its channels have
+    /// left, perhaps years ago, must not keep the others from starting.
     async fn start_gathered(&mut self) -> anyhow::Result<()> {
         for (group, joining) in self.gathered.take().unwrap_or_default() {
             self.life.begin(Work::Group(group, "reading its journal and starting it"));
@@ -260,10 +268,11 @@ impl<'a> Performer<'a> {
         if let Some(served) = registrar.channels.find(id.as_str()) {
             registrar.channels.trust_unserved(id, Some(served.config()));
         }
-        // Ends its streams, and with them all pushers and readers.
+        // Removing the served channel ends its streams, and with them the tasks that push or read its blocks.
         registrar.channels.remove(id);
         registrar.hosting.detach(id).await;
-        // The administrator's next step may be a join at another member.
+        // Tell the other members at once that the channel is gone here, because the administrator's next step may be a
+        // join at one of them.
         registrar.hosting.list().iter().for_each(|hosted| registrar.health.report_to_members(hosted));
     }
 
@@ -291,7 +300,7 @@ impl<'a> Performer<'a> {
     }
 }
 
-/// What the operator is told if the step lasts too long.
+/// Describes a step for the warning that the operator gets if the step takes too long.
 fn work_of(step: &Step) -> Work {
     match step {
         Step::Channel(id, step) => Work::Channel(id.clone(), describe(step)),
@@ -333,8 +342,8 @@ const REFUSED: &str = "its ordering group has another chain of this name. If oth
 
 const DECIDING: &str = "deciding on the next step";
 
-/// Must this error end the start of the node? If data of a later release were shown as a failed channel, the operator
-/// would remove the channel. Without disk space the node waits.
+/// Must this error abort the node's start, instead of failing one channel? Data of a later release must, or the
+/// operator would see a failed channel and remove it. So must a full disk, for which the node then waits.
 fn ends_start(error: &anyhow::Error) -> bool {
     is_of_later_release(error) || is_lack_of_room(error)
 }
@@ -351,7 +360,8 @@ fn failure(error: &anyhow::Error) -> Failure {
 }
 
 fn is_of_system(cause: &(dyn Error + 'static)) -> bool {
-    // A collector says only in words why it cannot read a ledger, which the survey has just accepted.
+    // The frontend's block collector reports an unreadable ledger only as text. The ledger has just been read
+    // successfully, so such an error counts as one of the operating system.
     matches!(cause.downcast_ref(), Some(FrontendError::Channel { .. }))
         || matches!(cause.downcast_ref(), Some(LedgerError::InUse { .. }))
         || cause.downcast_ref::<io::Error>().is_some_and(|error| error.raw_os_error().is_some())

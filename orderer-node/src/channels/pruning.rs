@@ -28,7 +28,8 @@ impl Registrar {
         first: u64,
         disposal: Disposal,
     ) -> anyhow::Result<String> {
-        // A pruning that has begun has no time limit, so none begins while the node's changes are held up.
+        // Fail here if the node's changes are held up, as by a hung disk. Once the pruning has begun, it has no time
+        // limit.
         let work = Work::Channel(id.clone(), "beginning its pruning");
         drop(Deadline::AfterRequestAt(Instant::now()).lock(&self.life, work).await.map_err(anyhow::Error::msg)?);
         let _turn = self.ledgers.pruning_locks.of(&id).write_owned().await;
@@ -56,7 +57,7 @@ impl Registrar {
         spawn_blocking(move || registrar.find_limit(&id, &ledger)).await?
     }
 
-    /// Reads files.
+    /// The highest block with which the ledger may begin after a pruning, and the reason for that limit. Reads files.
     fn find_limit(&self, id: &ChannelId, ledger: &Ledger) -> anyhow::Result<Limit> {
         let is_onboarding = matches!(self.table.entries().get(id),
             Some(Entry::Follower { following, .. }) if ledger.height() <= following.join_number);
@@ -92,8 +93,8 @@ impl Registrar {
         Ok(Limit { first, why })
     }
 
-    /// The oldest former group that passes envelopes of the channel on and whose last block is still here, with that
-    /// block.
+    /// The oldest former group that may still have to resubmit envelopes of the channel, with the number of its last
+    /// block. Groups whose last block is pruned are left out.
     fn passing_on(&self, id: &ChannelId, ledger: &Ledger) -> anyhow::Result<Option<(GroupId, u64)>> {
         let passes_on = |hosted: Arc<HostedGroup>| self.hosting.passes_on(&hosted, id);
         for pair in consenter_spans(ledger)?.windows(2) {

@@ -27,7 +27,7 @@ pub struct Registrar {
     pub(super) store: Arc<JoinStore>,
     pub(super) table: ChannelTable,
     pub(super) lanes: Lanes,
-    /// The addresses of the consenters that no takeover waits for.
+    /// The consenters that a takeover from Fabric's orderers does not wait for, as the operator has named them.
     pub(super) take_over_without: Vec<String>,
     /// This lock serialises all changes of channels and groups.
     pub(super) life: Arc<LifeLock>,

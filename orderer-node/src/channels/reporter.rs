@@ -8,7 +8,8 @@ use fabric_proto::ChannelId;
 use super::registrar::Registrar;
 use crate::tasks::spawn;
 
-/// Reports the events of one channel. The `Life` ignores them once the stint, the period in one role, has ended.
+/// Lets a channel's background task report events to the channels' state machine. `stint` identifies the role for which
+/// the task was started, so events are ignored once the role has changed.
 #[derive(Clone)]
 pub(crate) struct Reporter {
     pub(crate) registrar: Weak<Registrar>,
@@ -19,7 +20,7 @@ pub(crate) struct Reporter {
 impl Reporter {
     pub(crate) fn report(&self, event: Event) {
         if let Some(registrar) = self.registrar.upgrade() {
-            // Use a new task, because the reporting task is aborted when its stint ends.
+            // Use a new task, because the event may change the channel's role, which aborts the reporting task.
             spawn(registrar.tell(Input::Event(self.id.clone(), self.stint, event)));
         }
     }

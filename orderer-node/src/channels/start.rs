@@ -42,13 +42,13 @@ use crate::tasks::spawn;
 pub(crate) struct RegistrarSetup {
     /// The node's data folder.
     pub data_dir: PathBuf,
-    /// The key of our TLS certificate, if it is of a kind that can pin a consenter.
+    /// The key of our TLS certificate, if its algorithm is one that may identify a consenter.
     pub tls_key: Option<Arc<SigningKey>>,
-    /// What the listener for clients shows; none if it has no TLS.
+    /// The TLS identity of the listener for clients. `None` if that listener has no TLS.
     pub tls: Option<TlsIdentity>,
     /// The channels that clients see.
     pub channels: Channels,
-    /// What groups are hosted with.
+    /// The settings and shared resources of the ordering groups.
     pub hosting: HostingSetup,
 }
 
@@ -58,27 +58,28 @@ pub(crate) struct FrontendSetup {
     pub dir: PathBuf,
     pub ledgers_dir: PathBuf,
     pub identity: Arc<SigningIdentity>,
-    /// Shown to the nodes.
+    /// The TLS identity that the frontend presents to the nodes.
     pub tls: TlsIdentity,
     pub addresses: BTreeMap<String, String>,
     pub settings: GroupSettings,
     pub channels: Channels,
     pub router: Arc<Router>,
     pub faults: Faults,
-    /// The join blocks that its configuration names.
+    /// The join blocks that the frontend's settings name.
     pub configured: BTreeMap<ChannelId, Bytes>,
-    /// Where such a block is ahead of the ledger, how many blocks were there before it was named.
+    /// For each configured join block that is ahead of its ledger, the ledger's height before that block was
+    /// configured.
     pub own_heights: BTreeMap<ChannelId, u64>,
 }
 
-/// What any registrar begins with.
+/// The setup that the registrars of a node and of a standalone frontend have in common.
 struct Parts {
     scope: Scope,
     data_dir: PathBuf,
     ledgers_dir: PathBuf,
     fabrics_wal: Option<PathBuf>,
     keys: OurKeys,
-    /// What the listener for clients shows.
+    /// The TLS identity of the listener for clients.
     tls: Option<TlsIdentity>,
     channels: Channels,
     common: CommonSetup,
@@ -146,7 +147,7 @@ impl Registrar {
 
     /// Ends all work of a standalone frontend, and waits a moment for its folder to be free.
     pub(crate) async fn stop_frontend(self: Arc<Self>) {
-        // Events that are still in flight find no channel.
+        // Replace the channels' state machine by an empty one, so that events still in flight find no channel.
         *self.life.hold(Work::Node("stopping")).await = Life::new(Duration::MAX, Scope::Frontend);
         self.table.entries_mut().clear();
         self.hosting.relays.stop().await;
@@ -240,5 +241,6 @@ impl Parts {
     }
 }
 
-/// A repair, or a connection to the status socket, may hold the registrar for longer.
+/// How long a stopping frontend waits for its folder to be unlocked. A repair, or a connection to the status socket,
+/// may keep it locked for longer.
 const RELEASED_WITHIN: Duration = Duration::from_secs(2);

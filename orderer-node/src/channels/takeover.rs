@@ -67,7 +67,7 @@ impl Registrar {
                     let why = stock::obstacle(&error);
                     tracing::error!(channel = %id, from = %dir.display(), error = why,
                         "the channel of the orderer that was here before cannot be taken over");
-                    // A system channel has no clients.
+                    // Do not report a system channel as failed: no client would miss it.
                     if !is_joined && !matches!(error.downcast_ref(), Some(JoinBlockError::Consortiums)) {
                         let why = format!(
                             "it cannot be taken over from the orderer that was here before: {why}. Correct that and \
@@ -84,14 +84,16 @@ impl Registrar {
     /// Completes a join that Fabric's orderer had begun. Returns the join block.
     fn finish_join(&self, id: &ChannelId, file: &Path) -> anyhow::Result<Bytes> {
         let join = stock::read_join(id, file)?;
-        // The other consenters may need its vote for their newest block.
+        // Mark the channel as being taken over, because the other consenters may need this node's vote to continue
+        // after their newest block.
         self.store.mark(id, Mark::Asking(join.number))?;
         self.store.keep(id, &join.encoded)?;
         tracing::info!(channel = %id, block = join.number, "going on with a join that the orderer here before had begun");
         Ok(join.encoded)
     }
 
-    /// Brings the chain in this folder into our ledger, and gives the join block.
+    /// Verifies the chain of Fabric's orderer in `dir` and copies it into our ledger. Returns the block that serves as
+    /// join block.
     fn import(&self, id: &ChannelId, dir: &Path) -> anyhow::Result<Bytes> {
         let (began, genesis) = (Instant::now(), stock::genesis(dir)?);
         if let Err(error) = stock::adopt_copy(&stock::copy_dir(&self.data_dir, id), dir, &self.ledgers.ledger_dir(id)) {
@@ -103,7 +105,8 @@ impl Registrar {
             "taking over the chain of the orderer that was here before: its blocks are verified and copied");
         let chain =
             stock::copy(id, dir, &ledger, |height| tracing::info!(channel = %id, height, "taking over the chain"))?;
-        // A node that is restored from its join block alone needs consenters in it.
+        // A genesis block of type solo or kafka names no consenters, which a node needs when it is restored from its
+        // join block alone. The newest config block is used then.
         let join = match config_of(&ledger, 0)?.legacy_type() {
             Some(_) => ledger.read(chain.config_block())?.context("the ledger lacks its config block")?.encoded(),
             None => genesis,
@@ -115,7 +118,7 @@ impl Registrar {
         Ok(join)
     }
 
-    /// Notes that the channel has gone on behind what was taken over.
+    /// Notes on the disk that the group has continued the chain that was taken over from Fabric's orderers.
     pub(crate) fn end_asking(&self, id: &ChannelId) -> anyhow::Result<()> {
         if let Some(Mark::Asking(tip)) = self.store.marked(id)? {
             self.store.mark(id, Mark::Open(tip))?;
@@ -132,7 +135,8 @@ impl Registrar {
     }
 }
 
-/// Votes for the group to continue a channel at the highest tip that its members have. Ends when the channel is open.
+/// During a takeover, votes for the group to continue the chain after the newest block that any member has. Ends when
+/// the channel is open.
 pub(crate) async fn ask_to_go_on(
     registrar: Weak<Registrar>,
     id: ChannelId,
@@ -165,9 +169,9 @@ struct Asking {
     channel: Arc<JoinedChannel>,
     wait: Wait,
     awaited: Awaited,
-    /// The tip that the group was asked to go on after.
+    /// The block after which this node has voted to continue the chain.
     asked: Option<Tip>,
-    /// When the wait was last logged.
+    /// When this node last logged that the takeover waits for other members.
     logged_at: Option<Instant>,
 }
 
@@ -187,7 +191,8 @@ impl Asking {
             let before = self.channel.served.config();
             self.channel.on_config(config.clone());
             if !consenter_set::is_same(&before, config) {
-                // The group of the new consenters is asked. It ends this task.
+                // The fetched blocks change the consenters, so the takeover passes to the new group. That move aborts
+                // this task.
                 self.mark(registrar, tip).await?;
                 self.channel.moved.send_replace(Some(tip));
                 return Ok(());
@@ -242,7 +247,7 @@ impl Asking {
     }
 }
 
-/// How often the other members are asked.
+/// How often a takeover asks the other members for their newest block.
 const TURN_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The least time between log lines about progress.

@@ -33,14 +33,16 @@ use crate::life_lock::Work;
 use crate::sessions::{Caller, Greeting, SessionEnd};
 use crate::tasks::{aside, spawn, spawn_blocking};
 
-/// A proposal that occupies its lane until it is dropped.
+/// A proposed config update under trial. Until it is dropped, it holds the lock that admits one proposal at a time from
+/// its sender.
 struct PendingProposal {
     proposal: Proposal,
     _turn: OwnedMutexGuard<()>,
 }
 
 impl Registrar {
-    /// Serves a connection that has begun with an inquiry.
+    /// Answers another node's or a frontend's inquiry about a group. If a proposed move follows, tries the new group
+    /// out and sends the outcome.
     pub(crate) async fn serve_trial<IO>(
         self: &Arc<Self>,
         greeting: Greeting<IO>,
@@ -53,7 +55,8 @@ impl Registrar {
         let garbage = || SessionEnd::Garbage("a malformed trial".to_owned());
         let inquiry = Inquiry::decode(first.payload).ok_or_else(garbage)?;
         self.health.fitness.on_inquiry(&inquiry);
-        // A channel that changes its role or its group is held again in a moment. "Not here" would be taken as final.
+        // While the channel changes its role or its group, wait a moment. The caller would take the answer "this node
+        // does not hold the channel" as final.
         let is_changing = || matches!(self.table.entries().get(&inquiry.channel), Some(Entry::Changing { .. }));
         let asked = Instant::now();
         while is_changing() && asked.elapsed() < ANSWER_TIMEOUT {
@@ -63,7 +66,8 @@ impl Registrar {
             self.table.config_and_ledger(&inquiry.channel).and_then(|(config, _)| self.lanes.of(caller, &config));
         let standing = aside(async { self.standing_to_tell(inquiry.group, inquiry.members) }).await;
         let Some(standing) = standing else {
-            // An empty answer counts as none. A node of 0.3.0 would take a closed connection for a member that votes.
+            // Send an empty answer, which counts as none. A node of release 0.3.0 would take a closed connection for a
+            // member that votes.
             writer.write_frame(encode_frame(Inquiry::KIND, &[])).await?;
             return Ok(writer.flush().await?);
         };
@@ -83,7 +87,8 @@ impl Registrar {
     }
 }
 
-/// A member's part fails for good only where it says so with a [`Refusal`]. Any other failure may pass.
+/// Converts the error of a trial into its outcome. Only an explicit [`Refusal`] can be final; any other failure may be
+/// temporary, and counts as undecided.
 fn failure(error: anyhow::Error) -> Refusal {
     error.downcast().unwrap_or_else(|error| Refusal::Undecided(describe(&error)))
 }
@@ -92,7 +97,7 @@ fn stops(why: &str) -> Refusal {
     Refusal::Stops(why.to_owned())
 }
 
-/// The route of this node's frontends to its own part.
+/// Returns the connector by which this node's embedded frontends run a trial against the node itself, in memory.
 pub(crate) fn own_node(registrar: Weak<Registrar>) -> OwnNode {
     Arc::new(move || {
         let (ours, theirs) = tokio::io::duplex(HELLO_FRAME_BYTES_MAX);
@@ -120,7 +125,8 @@ impl Registrar {
         join_all(group.view().replicas().zip(group.consenters()).map(ask)).await
     }
 
-    /// Refuses a new channel whose group has begun before, and has lost too many journals.
+    /// Refuses a join with a genesis block if the channel's group has made decisions before, and has since lost too
+    /// many journals.
     pub(crate) async fn check_first_group(&self, join: &JoinBlock) -> anyhow::Result<()> {
         // A configuration that names no group is refused later, with its reason.
         let Ok(group) = ordering_group_after(&join.config, 0, self.hosting.settings()) else { return Ok(()) };
@@ -139,7 +145,8 @@ impl Registrar {
         Ok(census.check_join(&join.config, ours.votes, now)?)
     }
 
-    /// Has this node given up the group with this plain id? In doubt it has. Reads files.
+    /// Has this node given up these members' group in a disaster recovery? True also if the record of that cannot be
+    /// read. `members` is the group's id under plain settings. Reads files.
     fn is_fenced(&self, members: GroupId) -> bool {
         self.store.fenced().map_or(true, |fenced| fenced.contains(&members))
     }
@@ -151,7 +158,8 @@ impl Registrar {
         }
     }
 
-    /// A node that cannot tell counts as out of reach, so that nobody takes its journal for lost, or for kept.
+    /// What this node answers about its state in a group. `None` if its disk cannot be read: the node then counts as
+    /// unreachable, so that nobody takes its journal for lost, or for kept.
     fn standing_to_tell(&self, group: GroupId, members: GroupId) -> Option<Standing> {
         self.standing(group, members).inspect_err(|error| tracing::error!(%error, "an inquiry gets no answer")).ok()
     }
@@ -189,11 +197,13 @@ impl Registrar {
         let base = freeing.await.ok();
         let base = base.context("the group has an earlier chain of this name, which only all its members can close")?;
         self.store.note([Note::Base(group, id.clone(), base)])?;
-        // A slow disk makes the pause longer, which is no reason to refuse the update.
+        // Reading ahead only shortens the channel's pause during the move, so a timeout is no reason to refuse the
+        // update.
         timeout_at(deadline, self.read_ahead(&hosted, id)).await.unwrap_or(Ok(()))
     }
 
-    /// A follower will have to pull the block of the move, and until then nothing shows that it cannot.
+    /// Fails a trial if this node follows the channel and could not pull or store the config block of the move.
+    /// Otherwise that would show only after the move.
     async fn check_sources(&self, id: &ChannelId) -> anyhow::Result<()> {
         let progress = match self.table.entries().get(id) {
             Some(Entry::Follower { following, .. }) if following.relayed.is_none() => Arc::clone(&following.progress),
@@ -211,7 +221,8 @@ impl Registrar {
         Ok(())
     }
 
-    /// Reads most of what the vote to open the channel in this group needs.
+    /// Reads in advance the digests of the channel's recent envelopes, which this node's vote to open the channel in
+    /// the new group needs.
     async fn read_ahead(&self, hosted: &HostedGroup, id: &ChannelId) -> anyhow::Result<()> {
         let (ledger, folder) = {
             let _change = self.life.hold(Work::Channel(id.clone(), "waiting for its ledger")).await;
@@ -224,13 +235,15 @@ impl Registrar {
         reading.await.context("it cannot read the channel's last blocks")
     }
 
-    /// Verifies the update under the configuration that it names, once the ledger has that.
+    /// Waits until this node has the configuration that a proposed update is based on, and verifies the update under
+    /// it. Returns the group that the update leads to.
     async fn check_proposal(self: &Arc<Self>, id: &ChannelId, mut pending: PendingProposal) -> anyhow::Result<Joining> {
         loop {
             let (config, ledger) = self.table.config_and_ledger(id).context("it does not have the channel")?;
             ensure!(config.sequence() <= pending.proposal.sequence, "another update has come first");
             if config.sequence() == pending.proposal.sequence {
-                // The thread goes on after a timeout, so it must own the lane.
+                // Move the sender's lock into the thread, which goes on after a timeout, so that the sender cannot
+                // start more of them.
                 let registrar = Arc::clone(self);
                 let checking = move || (registrar.coming_group(&config, &ledger, &pending.proposal), pending);
                 let (joining, given_back) = spawn_blocking(checking).await?;
@@ -243,7 +256,8 @@ impl Registrar {
         }
     }
 
-    /// None while the ledger lacks this configuration. Reads every config block.
+    /// Verifies a proposed update, and returns the group that it moves the channel to. `None` while the ledger lacks
+    /// the `current` configuration. Reads every config block.
     fn coming_group(
         &self,
         current: &ChannelConfig,
@@ -264,11 +278,12 @@ impl Registrar {
     }
 }
 
-/// Waits until the group has no chain of this name but the one that has moved to it meanwhile. Returns the base of
-/// the name.
+/// Votes to close any earlier chain that the group has under this channel name, and waits until it is closed. Returns
+/// the name's sequence base, which tells the new chain from earlier ones.
 async fn free_name(hosted: &HostedGroup, id: &ChannelId) -> u64 {
     let host = &hosted.group.sessions;
-    // Keep the order of these two conditions: a chain opens only after a quorum has taken it in.
+    // Check the group's state first and our channel set second. A chain opens only after a quorum has joined it, so
+    // this order does not mistake the channel that has just moved here for an earlier chain.
     while host.validator.rules().stretch(id).is_some() && host.channels.get(id).is_none() {
         hosted.vote_on_closing(id, true);
         sleep(LOOK_AGAIN_AFTER).await;

@@ -1,4 +1,4 @@
-//! Bounds the proposals of trials that a node reads at once.
+//! Bounds how many proposed config updates a node reads at once for trials of a new group.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -9,8 +9,8 @@ use replica_host::tls::Spki;
 use crate::sessions::rights::Right;
 use crate::sessions::{Caller, rights};
 
-/// The proposals of one consenter are read and verified one at a time, and so are those of one organisation's
-/// standalone frontends. So a faulty party delays only its own, and the configurations bound the proposals in memory.
+/// One lock for each sender of proposed updates: a consenter, or all standalone frontends of one organisation. So a
+/// faulty sender delays only its own proposals, and the channels' configurations bound how many are in memory.
 #[derive(Debug, Default)]
 pub(crate) struct Lanes(Mutex<BTreeMap<Lane, Arc<tokio::sync::Mutex<()>>>>);
 
@@ -24,7 +24,7 @@ enum Lane {
 }
 
 impl Lanes {
-    /// None if the caller has no right in this channel.
+    /// The lock that this caller's proposals take. `None` if the caller has no right in this channel.
     pub(super) fn of(&self, caller: &Caller, config: &ChannelConfig) -> Option<Arc<tokio::sync::Mutex<()>>> {
         let lane = match (caller, rights::right_of(caller, config)?) {
             (Caller::Embedded, _) => Lane::Own,

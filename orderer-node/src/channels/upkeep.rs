@@ -1,5 +1,5 @@
-//! Watches the ledgers: one may be damaged, be above its bound, wait for a block that the others have pruned, or be
-//! synced by nobody else. The journals and checkpoints are scrubbed here too.
+//! Background maintenance of the ledgers: repairs damage, prunes to the size bound, fast-forwards past blocks that the
+//! others have pruned, and syncs ledgers that no other task syncs. Journals and checkpoints are scrubbed here too.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -22,7 +22,7 @@ use crate::ledgers::queries::FETCH_TIMEOUT;
 use crate::runtime::hangs::log_hangs;
 use crate::tasks::{spawn, spawn_blocking};
 
-/// Runs for as long as the registrar lives.
+/// Checks all ledgers periodically and starts the maintenance that they need, for as long as the registrar lives.
 pub(crate) async fn watch(weak: Weak<Registrar>, life: GroupLife, faults: Faults) {
     let [mut starting, mut pruning, mut repairing] = <[Tasks; 3]>::default();
     let (bytes_max, scrubbed) = (life.ledger_bytes_max, weak.clone());
@@ -55,8 +55,8 @@ pub(crate) async fn watch(weak: Weak<Registrar>, life: GroupLife, faults: Faults
     }
 }
 
-/// Syncs the ledgers of channels that are not served, or no full segment would get its summary. They take turns, so that
-/// a hung disk holds one thread.
+/// Syncs the ledgers of channels that are not served, because a full segment file gets its summary only by a sync. One
+/// ledger is synced at a time, so that a hung disk blocks only one thread.
 async fn sync_unserved(weak: Weak<Registrar>, faults: Faults) {
     loop {
         sleep(INTERVAL).await;
@@ -67,7 +67,7 @@ async fn sync_unserved(weak: Weak<Registrar>, faults: Faults) {
         drop(registrar);
         for (channel, ledger) in unserved {
             let Some(ledger) = ledger.upgrade() else { continue };
-            // A follower outlasts any other error, such as a full disk.
+            // Only a failed sync is fatal. A follower survives any other error, such as a full disk.
             let syncing = spawn_blocking(move || ledger.sync().err().filter(|_| ledger.has_failed_sync()));
             if let Ok(Some(error)) = syncing.await {
                 faults.report(Fault::Unsynced { channel, error: error.into() });
@@ -85,7 +85,7 @@ async fn scrub_groups(weak: Weak<Registrar>, bytes_per_second: u64) {
     loop {
         sleep(GROUP_ROUND_PAUSE).await;
         let Some(groups) = weak.upgrade().map(|registrar| registrar.hosting.list()) else { return };
-        // A group that ends waits for its files, so none is held during a pause.
+        // Hold the groups weakly during the pauses, because a group that ends waits until its files are released.
         let groups: Vec<_> = groups.into_iter().map(|hosted| Arc::downgrade(&hosted)).collect();
         for group in groups {
             for step in 0.. {
@@ -124,7 +124,7 @@ async fn repair(weak: Weak<Registrar>, id: ChannelId, ledger: Weak<Ledger>) {
         let outcome = registrar.ledgers.repair(&id, &ledger, &limit).await;
         let after = ledger.damage_report();
         if (after.lost, after.repairs) != (before.lost, before.repairs) {
-            // Use a new task, because this task may be aborted.
+            // Report the repair from a new task, because this task may be aborted.
             drop(spawn(Arc::clone(&registrar).tell(Input::Repaired(id.clone()))).await);
         }
         let Err(error) = outcome else { return };
@@ -137,7 +137,7 @@ async fn repair(weak: Weak<Registrar>, id: ChannelId, ledger: Weak<Ledger>) {
     }
 }
 
-/// Ends when the ledger is within its bound, or closed.
+/// Retries pruning a ledger until it has at most `bytes_max` bytes, or is closed.
 async fn keep_bound(weak: Weak<Registrar>, id: ChannelId, ledger: Weak<Ledger>, bytes_max: u64) {
     for attempt in 1_u64.. {
         let began = Instant::now();
@@ -152,8 +152,8 @@ async fn keep_bound(weak: Weak<Registrar>, id: ChannelId, ledger: Weak<Ledger>, 
     }
 }
 
-/// An attempt reads many blocks, so the pause is long. It ends when the ledger has grown by an eighth, which makes the
-/// next attempt worth its cost.
+/// Waits after a failed pruning. An attempt reads many blocks, so the pause is long. It ends early when the ledger has
+/// grown by an eighth, which makes the next attempt worth its cost.
 async fn pause_after(attempt: Duration, bytes: impl Fn() -> Option<u64>) {
     let (until, enough) = (Instant::now() + attempt * PAUSE_FACTOR, bytes().map(|bytes| bytes + bytes / 8));
     sleep(INTERVAL).await;

@@ -27,7 +27,7 @@ use crate::status::OrderingReport;
 /// Why no hand-over was requested.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    /// No running group has such a member.
+    /// No running group has a consenter with this id.
     #[error("no ordering group at work on this node has a consenter {0}")]
     NoMember(u32),
     /// This node is not the leader, and only the leader can hand over.
@@ -35,7 +35,7 @@ pub enum Refusal {
     NotLeading {
         /// The leader's consenter id.
         leader: u32,
-        /// The regency that it leads.
+        /// The regency of that leader.
         regency: u64,
     },
     /// The consenter that is to take over leads already.
@@ -46,7 +46,7 @@ pub enum Refusal {
     Ended,
 }
 
-/// What the status socket answers beside the status.
+/// The status socket's route for `orderer hand-over`.
 pub(crate) fn routes(hosting: Arc<Hosting>, channels: Channels) -> Router {
     Router::new().route("/hand-over/{to}", post(on_hand_over)).with_state((hosting, channels))
 }
@@ -60,7 +60,7 @@ async fn on_hand_over(
     sum_up(&join_all(asked).await, to)
 }
 
-/// What has become of the command in one group.
+/// The result of a hand-over in one group.
 struct Outcome {
     group: String,
     end: End,
@@ -69,9 +69,9 @@ struct Outcome {
 
 #[derive(PartialEq, Eq)]
 enum End {
-    /// The group is not this node's to give away, or not to that consenter.
+    /// No hand-over was requested, for example because this node does not lead the group.
     Refused(Refusal),
-    /// The successor leads after this regency.
+    /// The successor leads. Holds the regency that the hand-over has ended.
     Done(Regency),
     Failed(String),
 }
@@ -94,7 +94,7 @@ async fn hand_over(hosted: &HostedGroup, channels: &Channels, to: u32) -> Outcom
     Outcome { group: report.group, end, still_leads }
 }
 
-/// Waits until a later regency has begun.
+/// Asks the group to make `to` its leader, and waits until a later regency has begun.
 async fn pass_on(hosted: &HostedGroup, to: ReplicaId, report: &OrderingReport) -> End {
     let (began, successor) = (Instant::now(), id_of(report, to.0));
     while let Some(why) = hosted.presences().get(to.index()).and_then(|(_, presence)| unfitness(presence)) {
@@ -118,7 +118,7 @@ async fn pass_on(hosted: &HostedGroup, to: ReplicaId, report: &OrderingReport) -
     }
 }
 
-/// The group would have to replace such a leader.
+/// Why a member cannot take over the lead. The group would have to replace such a leader at once.
 fn unfitness(presence: &Presence) -> Option<&'static str> {
     match presence {
         Presence::Away(_) => Some("is not linked"),
@@ -131,7 +131,8 @@ fn id_of(report: &OrderingReport, replica: u16) -> u32 {
     report.member(replica).map_or(0, |member| member.id)
 }
 
-/// A node may lead any of its groups, so the others are no reason to fail.
+/// Combines the hand-over results of all groups into one HTTP answer. A node may lead only some of its groups, so
+/// refusals fail the command only if every group refuses.
 fn sum_up(outcomes: &[Outcome], to: u32) -> (StatusCode, String) {
     let line = |Outcome { group, end, still_leads }: &Outcome| match end {
         End::Failed(why) => format!("group {group}: {why}"),
@@ -165,7 +166,8 @@ async fn ask(hosted: &HostedGroup, to: ReplicaId, report: &OrderingReport) -> Re
 
 const OBEYED_WITHIN: Duration = Duration::from_secs(15);
 
-/// A successor that has just started may be ready before its report is here.
+/// How long to wait for the chosen successor to report that it votes. One that has just started may be ready before its
+/// report arrives.
 const REPORTED_WITHIN: Duration = Duration::from_secs(2);
 
 const NOT_OBEYED: &str = "this node still leads. The others obey a leader only once a minute, and need a quorum for it";

@@ -15,7 +15,7 @@ use crate::channels::registrar::Registrar;
 use crate::config::GroupLife;
 use crate::error_text::describe;
 
-/// What the status socket answers beside the status.
+/// The status socket's route for `orderer level --consent`.
 pub(crate) fn routes(registrar: Arc<Registrar>) -> Router {
     let only_owner = from_fn_with_state("consent to a level", admit_owner);
     Router::new().route("/level/{level}", post(on_consent)).route_layer(only_owner).with_state(registrar)

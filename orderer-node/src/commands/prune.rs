@@ -49,7 +49,7 @@ pub fn route(channel: &ChannelId, first: u64, disposal: &Disposal) -> anyhow::Re
     Ok(format!("/prune/{channel}/{first}/{last}"))
 }
 
-/// What the status socket answers beside the status.
+/// The status socket's routes for `prune`, `discard` and `force-remove`.
 pub(crate) fn routes(registrar: Arc<Registrar>) -> Router {
     let by_owner = |action: &'static str, route: MethodRouter<Arc<Registrar>>| {
         route.route_layer(from_fn_with_state(action, admit_owner))
@@ -62,7 +62,8 @@ pub(crate) fn routes(registrar: Arc<Registrar>) -> Router {
         .with_state(registrar)
 }
 
-/// The socket may be open to monitoring, which must change nothing for good, and write no files as the node's user.
+/// Lets only root and the node's user through. The status socket may be open to monitoring, which must make no lasting
+/// change and write no files as the node's user.
 pub(crate) async fn admit_owner(State(action): State<&'static str>, request: Request, next: Next) -> Response {
     if request.extensions().get::<PeerUser>().is_some_and(|user| user.is_owner_or_root()) {
         return next.run(request).await;

@@ -17,14 +17,15 @@ use crate::runtime::watch_command;
 use crate::status::ServiceReport;
 use crate::status::socket::{ShortPath, status_socket};
 
-/// The arguments of the command.
+/// The arguments of `orderer recover`.
 #[derive(Clone, Debug, clap::Args)]
 pub struct RecoverArgs {
     #[command(flatten)]
     request: Request,
 }
 
-/// Takes one step or all for the stopped node with this configuration, and prints what it finds. Blocks the thread.
+/// Runs one step of a disaster recovery, or all, for the stopped node with these settings, and prints what it finds.
+/// Blocks the thread.
 ///
 /// # Errors
 /// The node runs, or refuses a step. The text names the remedy.
@@ -64,7 +65,8 @@ fn guide(config: &Config, request: &Request, runtime: &Runtime) -> anyhow::Resul
     let services =
         ServiceReport::all_in(&runtime.block_on(fetch(ShortPath::to(&socket()).path()))?).unwrap_or_default();
     let is_followed = |id: &ChannelId| services.iter().any(|it| it.channel == id.as_str() && it.is_of_plain_follower());
-    // A follower is ready without a quorum, and that channel's consenters may still need the folder.
+    // Mark only the served channels as finished. A follower is ready without a quorum, and that channel's consenters
+    // may still need the shared folder.
     let (followed, served): (Vec<_>, Vec<_>) = channels.into_iter().partition(is_followed);
     AsOwner::of(&config.data_dir).map(|_owner| note_finished(request, &served))?;
     if let Some(id) = followed.first() {
@@ -77,7 +79,7 @@ fn guide(config: &Config, request: &Request, runtime: &Runtime) -> anyhow::Resul
     Ok(())
 }
 
-/// Audits what is done, and frees the data folder afterwards.
+/// Runs `take`, records each step that it finishes in the audit log, and then unlocks the data folder.
 fn work<T>(
     mut node: StoppedNode,
     config: &Config,

@@ -28,7 +28,7 @@ use crate::health::renewal::{InUse, Renewals};
 use crate::status::socket::Socket;
 use crate::tasks::spawn_blocking;
 
-/// The arguments of the command.
+/// The arguments of `orderer renew`.
 #[derive(Debug, clap::Args)]
 pub struct RenewArgs {
     /// The folder for the updates, one file for each channel that names an old certificate.
@@ -86,7 +86,7 @@ impl RenewArgs {
         Ok(())
     }
 
-    /// Returns whether the channel needs one.
+    /// Writes the config update that names this node's current certificates. Returns whether the channel needs one.
     fn write_update(&self, config: &ChannelConfig, id: u32, in_use: &InUse) -> anyhow::Result<bool> {
         let (channel, file) = (config.channel_id(), self.out.join(format!("{}.pb", config.channel_id())));
         let us =
@@ -119,11 +119,11 @@ impl RenewArgs {
     }
 }
 
-/// Replaces what the channel names, where that is not what the node uses.
+/// The edit that replaces each certificate of consenter `us` that differs from the one that the node uses.
 fn edit_for(us: &Consenter, in_use: &InUse) -> anyhow::Result<ConsenterEdit> {
     let instead = |named: &Certificate, pem: &str| {
         let own = Certificate::from_pem(pem.as_bytes())?;
-        // An MSP rewrites the signature of a certificate, so the bytes may differ.
+        // Compare fields and not bytes, because an MSP rewrites the signature of a certificate.
         let facts = |it: &Certificate| {
             (it.issuer_der().clone(), it.serial().to_vec(), it.spki_der().clone(), it.not_after_unix_s())
         };
@@ -137,7 +137,7 @@ fn edit_for(us: &Consenter, in_use: &InUse) -> anyhow::Result<ConsenterEdit> {
     })
 }
 
-/// What the status socket answers beside the status.
+/// The status socket's route for `orderer renew`.
 pub(crate) fn routes(renewals: Arc<Renewals>) -> Router {
     let only_owner = from_fn_with_state("have the certificates read", admit_owner);
     Router::new().route("/renew", post(on_renew)).route_layer(only_owner).with_state(renewals)

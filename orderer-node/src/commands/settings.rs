@@ -86,7 +86,7 @@ pub(crate) async fn config_in_force(socket: &std::path::Path, channel: &str) -> 
     serde_json::from_str::<InForce>(&answer)?.config()
 }
 
-/// What the status socket answers beside the status.
+/// The status socket's route by which commands read a channel's configuration.
 pub(crate) fn routes(channels: Channels) -> Router {
     Router::new().route("/settings/{channel}", get(on_settings)).with_state(channels)
 }
@@ -97,7 +97,8 @@ async fn on_settings(
     Path(name): Path<String>,
 ) -> Result<String, (StatusCode, String)> {
     let refuse = |why: String| (StatusCode::CONFLICT, why);
-    // The socket may be open to monitoring, which is no reader of the channel.
+    // Admit only root and the node's user. The socket may be open to monitoring, which has no right to read the
+    // channel.
     if !user.is_some_and(|user| user.is_owner_or_root()) {
         return Err(refuse("only root and the user that runs the node may read a configuration".to_owned()));
     }

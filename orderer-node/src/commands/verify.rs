@@ -33,7 +33,7 @@ use crate::error_text::describe;
 use crate::groups::group::empty_state;
 use crate::runtime::watch_command;
 
-/// The arguments of the command.
+/// The arguments of the command `verify`.
 #[derive(Clone, Debug, clap::Args)]
 pub struct VerifyArgs {
     /// The data folder of a node or a standalone frontend, or a backup. Default: that of the configuration.
@@ -51,7 +51,8 @@ struct Chain {
     group: OrderingGroup,
 }
 
-/// Prints a line for each ledger and group. `configured` gives the data folder and that of the journals.
+/// Verifies a data folder, and prints a line for each ledger and group. `configured` gives the data folder and the
+/// journals' folder from the settings.
 ///
 /// # Errors
 /// Something is damaged or cannot be read, or the node runs.
@@ -66,8 +67,8 @@ pub fn run(
     };
     let (joined, groups) = (data_dir.join("joined"), data_dir.join("groups"));
     let of_frontend = data_dir.join("frontend").join("joined");
-    // A process holds its lock even without a channel, and none starts while these are held. They come first, because
-    // the watch sees them hang on a dead mount.
+    // Take the locks of `joined`: a running process holds one even without a channel, and none can start while they are
+    // held. Do it first, because the hang detector sees these calls block on a dead mount.
     let locks = (open(&joined), open(&of_frontend));
     let is_ours = ["ledger", "channels", "groups", "joined"].iter().any(|name| data_dir.join(name).is_dir());
     ensure!(is_ours, "{} is not the data folder of a node or a frontend", data_dir.display());
@@ -80,13 +81,13 @@ pub fn run(
         )?;
     }
     let (mut chains, mut checked, mut failed) = (Vec::new(), 0, 0);
-    // A backup may consist of join blocks alone.
+    // A backup may consist of join blocks alone, so missing ledgers are not always a fault.
     let has_ledgers = ["groups", "ledger", "channels"].iter().any(|name| data_dir.join(name).is_dir());
     let mut heights = BTreeMap::new();
     let mut tell = |subject: &dyn Display, outcome: anyhow::Result<String>| {
         (checked, failed) = (checked + 1, failed + u32::from(outcome.is_err()));
         let text = outcome.unwrap_or_else(|error| format!("FAILED: {}", describe(&error)));
-        // A closed output changes no verdict.
+        // Ignore a write error: a closed stdout must not change the exit status.
         let _ = writeln!(std::io::stdout(), "{}", in_one_line(format!("{subject}: {text}").into()));
     };
     for (name, dir) in entries(&data_dir.join("ledger"))?.into_iter().chain(entries(&data_dir.join("channels"))?) {
@@ -100,7 +101,7 @@ pub fn run(
             tell(&format_args!("ledger of channel {name}"), outcome);
         }
     }
-    // A frontend's channels may come from its configuration.
+    // Require join blocks only for a node's ledgers. A frontend's join blocks may come from its settings.
     for (name, _) in entries(&data_dir.join("ledger"))?.into_iter().filter(|(_, dir)| dir.is_dir()) {
         if ChannelId::new(&name).is_ok_and(|id| !JoinStore::has(&joined, &id)) {
             let missing =
@@ -134,7 +135,8 @@ pub fn run(
     Ok(())
 }
 
-/// A node that has ordered nothing has none, so they are missed only if it may be a channel's only consenter.
+/// Should the operator be warned that `joined/NOTES` is missing? A node that has ordered nothing has no such file, so
+/// it matters only if the node may be a channel's only consenter.
 fn lacks_notes(in_joined: &[(String, PathBuf)], chains: &[Chain]) -> bool {
     let names = || in_joined.iter().map(|(name, _)| name.as_str());
     let has_several = |channel: &str| chains.iter().any(|it| it.channel.as_str() == channel && it.group.view().n() > 1);
@@ -152,7 +154,8 @@ fn chain_of(ledger: &Ledger, groups: &Path) -> Option<Chain> {
     Some(Chain { channel: span.config.channel_id().clone(), height: ledger.height(), group })
 }
 
-/// Nothing in a ledger shows that its end is gone. But a checkpoint names the newest block of each channel.
+/// Describes the ledgers that are shorter than the group's newest checkpoint says. A ledger itself does not show that
+/// its last blocks are gone.
 fn shortfalls(newest: &Found, id: GroupId, chains: &[Chain]) -> Vec<String> {
     let chains = chains.iter().filter(|chain| chain.group.id() == id && newest.origin == StateSource::Ours);
     let restore = |chain: &Chain| empty_state(&chain.group).successor(newest.checkpoint.application.clone()).ok();
@@ -178,7 +181,8 @@ fn ledger(ledger: &Ledger, torn: Option<TornTail>) -> anyhow::Result<String> {
     Ok(format!("intact, height {}, first block {}{torn}{remark}", ledger.height(), ledger.first()))
 }
 
-/// A start fails a channel whose join block is of another chain. A file that cannot be read is reported by itself.
+/// Fails if the ledger has another block in the place of the join block, which would fail the channel at the next
+/// start. An unreadable join block passes, because another check reports it.
 fn check_join_block_is_in(ledger: &Ledger, file: &Path) -> anyhow::Result<()> {
     let Some(header) = std::fs::read(file).ok().and_then(|bytes| Block::decode(&bytes[..]).ok()?.header) else {
         return Ok(());
@@ -192,7 +196,8 @@ fn check_join_block_is_in(ledger: &Ledger, file: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// `height` is that of the channel's ledger, if the folder keeps ledgers.
+/// Checks a join block's file, and describes its state. `height` is that of the channel's ledger, if the data folder
+/// keeps ledgers.
 fn join_block(channel: &str, file: &Path, height: Option<u64>, has_folder: bool) -> anyhow::Result<String> {
     let bytes = std::fs::read(file).with_context(|| format!("cannot read {}", file.display()))?;
     let block = Block::decode(&bytes[..]).unwrap_or_default();
@@ -202,7 +207,8 @@ fn join_block(channel: &str, file: &Path, height: Option<u64>, has_folder: bool)
         JoinStore::check_name(channel, config.channel_id())?;
     }
     let number = block.header.as_ref().map_or(0, |header| header.number);
-    // A join makes the folder at once, and stores a genesis block in it.
+    // A join creates the ledger's folder at once, and stores a genesis block in it. So if either is missing, the ledger
+    // is lost.
     ensure!(
         number > 0 && has_folder || height != Some(0),
         "the channel's ledger is gone: the node would have to fetch all blocks again"
@@ -218,7 +224,8 @@ struct GroupDisks {
     journal: Arc<dyn Disk>,
 }
 
-/// Checks the checkpoints and the journal of a group. `groups` is the folder of all groups, `place` that of the journal.
+/// Checks the checkpoints and the journal of a group. `groups` is the folder of all groups, `place` that of the
+/// journal.
 fn group(groups: &Path, id: GroupId, disks: GroupDisks, place: &Path, chains: &[Chain]) -> anyhow::Result<String> {
     let (store, opened) = CheckpointStore::open(disks.checkpoints, id)?;
     let mut findings: Vec<String> =
@@ -241,7 +248,7 @@ fn group(groups: &Path, id: GroupId, disks: GroupDisks, place: &Path, chains: &[
     Ok(format!("the journal and {} checkpoints are intact{remark}", store.instances().len()))
 }
 
-/// A folder that does not exist is an empty one.
+/// Opens a folder so that all changes stay in memory. A missing folder counts as empty.
 fn open(dir: &Path) -> anyhow::Result<Arc<dyn Disk>> {
     match OverlayDisk::open(dir) {
         Ok(disk) => Ok(Arc::new(disk)),

@@ -22,7 +22,7 @@ pub(crate) struct StartArgs {
     wait: Option<u64>,
 }
 
-/// A wait that says what it is for.
+/// A wait with an optional time limit, which prints what it is waiting for.
 pub(crate) struct Wait {
     limit: Option<Duration>,
     began: Instant,
@@ -38,7 +38,8 @@ impl StartArgs {
         Wait::of(self.wait.map(Duration::from_secs))
     }
 
-    /// Returns whether the node was started. Otherwise it has told the operator to do so.
+    /// Starts the node with the command of `--start`, or else tells the operator to start it. Returns whether it was
+    /// started.
     pub(crate) fn start(&self) -> anyhow::Result<bool> {
         let Some(command) = &self.start else {
             tell("start the node now, and run this command again: it then waits until the node serves");
@@ -56,14 +57,14 @@ impl Wait {
         Self { limit, began: Instant::now(), said: None }
     }
 
-    /// Says what is awaited if that is news, and pauses. Fails when the time is up.
+    /// Prints what is awaited if that has changed, and sleeps briefly. Fails when the time limit has passed.
     pub(crate) async fn pause(&mut self, awaited: &str) -> anyhow::Result<()> {
         let awaited = awaited.trim_end().to_owned();
         ensure!(
             self.limit.is_none_or(|limit| self.began.elapsed() < limit),
             "still waiting; run this command again to go on:\n{awaited}"
         );
-        // Reasons count seconds and blocks, so they change all the time.
+        // Ignore digits when comparing messages. They count seconds and blocks, so they change all the time.
         let without_numbers = |text: &str| text.replace(|it: char| it.is_ascii_digit(), "");
         let is_news = |(said, at): &(String, Instant)| {
             *said != awaited && (without_numbers(said) != without_numbers(&awaited) || at.elapsed() > REPEAT_AFTER)
@@ -76,8 +77,8 @@ impl Wait {
         Ok(())
     }
 
-    /// Until the node at this socket does its work for these channels, or for all if none is named. A node that starts
-    /// with a new data folder has yet to note where its socket is.
+    /// Waits until the node is ready for these channels, or for all if none is named. `socket` is called before each
+    /// attempt, because a node that starts with a new data folder has yet to record where its socket is.
     pub(crate) async fn until_ready(
         mut self,
         socket: impl Fn() -> PathBuf,
@@ -99,7 +100,7 @@ impl Wait {
 
 /// Prints a line for the operator. A closed output stops no step.
 pub(crate) fn tell(line: impl Display) {
-    // Other nodes and configurations choose some of the words.
+    // Keep the output on one line, because other nodes and configurations choose some of its words.
     let _ = writeln!(std::io::stdout(), "{}", in_one_line(line.to_string().into()));
 }
 

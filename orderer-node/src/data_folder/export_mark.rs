@@ -1,7 +1,7 @@
 //! The files which say that a node's channels have gone to Fabric's orderer: one in its data folder, one in the export.
 //!
-//! The first has a line with the absolute path of each export. It only grows, because the chains may go on in any of them.
-//! A third, which a rehearsal leaves in the export, lets a start take the chains back.
+//! The file in the data folder has a line with the absolute path of each export. It only grows, because the chains may
+//! go on in any of them. A third file, which a rehearsal leaves in the export, lets a start take the chains back.
 
 use std::fs;
 use std::io::Write as _;
@@ -16,15 +16,18 @@ use super::store::JOINED;
 use crate::data_folder::stock;
 use crate::data_folder::stock::REHEARSAL;
 
-/// What is about to make `joined`, after which an export is a data folder like any other.
+/// The operation that is about to create the folder `joined` in an export, after which the export is a data folder like
+/// any other.
 #[derive(Clone, Copy)]
 pub(crate) enum FirstUse<'a> {
-    /// A start takes Fabric's chains over, which is safe for the chains that a rehearsal has passed.
+    /// The node starts and takes Fabric's chains over. That is safe for the chains that `orderer rehearse` has
+    /// approved.
     Start,
-    /// A restore of these channels. A consenter returns only beside a quorum of this service, which has Fabric's
-    /// blocks.
+    /// `orderer restore` restores these channels. That is safe, because a consenter returns only beside a quorum of
+    /// this service, which has Fabric's blocks.
     Restore(&'a [&'a ChannelId]),
-    /// A recovery reads none of Fabric's blocks, and would sign others in their place.
+    /// `orderer recover` runs. That is never safe, because it reads none of Fabric's blocks, and would sign others in
+    /// their place.
     Recovery,
 }
 
@@ -38,7 +41,8 @@ pub(crate) fn check_not_exported(data_dir: &Path) -> anyhow::Result<()> {
         targets(data_dir).unwrap_or_default().join(" and "),
         data_dir.join(EXPORTED).display()
     );
-    // The mark outlives a second migration, after which the operator deletes the chains.
+    // Refuse an export only while it has chains. Its marker file outlives a second migration, after which the operator
+    // deletes the chains.
     let has_chains = [CHAINS, UNFINISHED].iter().any(|name| is_filled(&data_dir.join(name)));
     ensure!(
         !has_chains || !is_untaken_export(data_dir) || is_filled(&data_dir.join(INDEX)),
@@ -50,8 +54,8 @@ pub(crate) fn check_not_exported(data_dir: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Refuses an export that holds a channel of Fabric's orderer which this use could fork. Fabric's program has the same name
-/// and settings as ours, so a command alone does not show that a second migration is meant.
+/// Refuses an export that holds a channel of Fabric's orderer which this use could fork. Fabric's program has the same
+/// name and settings as ours, so a command alone does not show that a second migration is meant.
 pub(crate) fn check_first_use(data_dir: &Path, first_use: FirstUse<'_>) -> anyhow::Result<()> {
     if !is_untaken_export(data_dir) {
         return Ok(());
@@ -85,7 +89,8 @@ pub(crate) fn check_first_use(data_dir: &Path, first_use: FirstUse<'_>) -> anyho
     Ok(())
 }
 
-/// Lets a start take these channels over, if the folder is an export. A crash costs at most another rehearsal.
+/// Records that a rehearsal has approved these channels, which lets a start take them over. Only an export needs that
+/// record. It is not synced: a crash costs at most another rehearsal.
 pub(crate) fn note_passed<'a>(data_dir: &Path, channels: impl Iterator<Item = &'a ChannelId>) -> anyhow::Result<()> {
     if !is_export(data_dir) {
         return Ok(());
@@ -96,7 +101,8 @@ pub(crate) fn note_passed<'a>(data_dir: &Path, channels: impl Iterator<Item = &'
     written.with_context(|| format!("cannot write {}", file.display()))
 }
 
-/// The verdict of a rehearsal holds until the next one begins, or a takeover does.
+/// Deletes the record of the channels that a rehearsal has approved. It holds only until the next rehearsal or takeover
+/// begins.
 pub(crate) fn forget_passed(data_dir: &Path) -> anyhow::Result<()> {
     let file = passed_file(data_dir);
     if is_export(data_dir) && presence::exists(&file)? {
@@ -120,12 +126,13 @@ fn is_untaken_export(dir: &Path) -> bool {
     is_export(dir) && ![JOINED, "groups"].iter().any(|name| is_filled(&dir.join(name)))
 }
 
-/// An empty volume shows no use. A folder that cannot be read may be another user's.
+/// Does this folder hold any data? An empty mounted volume does not. An unreadable folder counts as filled, because it
+/// may be another user's.
 fn is_filled(dir: &Path) -> bool {
     !presence::names(dir).is_ok_and(|names| names.iter().all(presence::is_foreign))
 }
 
-/// A mark counts even if a crash has left it empty.
+/// Has this data folder been exported? The file `exported` counts even if a crash has left it empty.
 pub(crate) fn exists(data_dir: &Path) -> anyhow::Result<bool> {
     Ok(presence::exists(&data_dir.join(EXPORTED))?)
 }
@@ -135,21 +142,23 @@ pub(crate) fn targets(data_dir: &Path) -> anyhow::Result<Vec<String>> {
     Ok(read(&data_dir.join(EXPORTED))?.split('\n').filter(|line| !line.is_empty()).map(str::to_owned).collect())
 }
 
-/// How the mark names this folder. Refuses one that could not be found again by its line.
+/// The line for this export folder in the file `exported`: its absolute path. Refuses a path that one line of UTF-8
+/// cannot hold.
 pub(crate) fn line_for(to: &Path) -> anyhow::Result<String> {
     let to = std::path::absolute(to)?;
     let line = to.to_str().filter(|line| !line.contains('\n'));
     line.map(str::to_owned).context("its path has a line break, or is not UTF-8")
 }
 
-/// Adds what [`line_for`] gave. It appends, so that a crash costs no earlier line. The caller syncs the data folder.
+/// Records an export in the file `exported`. `line` comes from [`line_for`]. The file is appended to, so that a crash
+/// costs no earlier line. The caller syncs the data folder.
 pub(crate) fn add(data_dir: &Path, line: &str) -> anyhow::Result<()> {
     let mark = data_dir.join(EXPORTED);
     let earlier = read(&mark)?;
     let append = || {
         let mut file = private::options().create(true).append(true).open(&mark)?;
         if earlier.split('\n').all(|known| known != line) {
-            // A crash or an editor may have left the last line open.
+            // A crash or an editor may have left the last line without its line break.
             let end = if earlier.is_empty() || earlier.ends_with('\n') { "" } else { "\n" };
             file.write_all(format!("{end}{line}\n").as_bytes())?;
         }
@@ -173,7 +182,7 @@ pub(crate) const UNFINISHED: &str = "chains.unfinished";
 /// The file in an export which says that the chains there may be rewritten until an orderer has used them.
 pub(crate) const MADE_BY_EXPORT: &str = "made-by-export";
 
-/// Fabric's orderer makes it at its first start.
+/// The folder that Fabric's orderer creates at its first start, and which therefore shows that it has run.
 pub(crate) const INDEX: &str = "index";
 
 /// Refuses a data folder that was exported, or an export that is not ready to be migrated again. Call this before the

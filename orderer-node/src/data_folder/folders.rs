@@ -1,4 +1,5 @@
-//! Ends a start, or a command, whose folders do not [belong together](Folders), before anything is written to them.
+//! Refuses a node's start, or a command, if the node's folders do not [belong together](Folders), as when a volume is
+//! not mounted. The check runs before anything is written.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -14,7 +15,8 @@ use super::store::JOINED;
 use crate::config::{JOURNAL_RECORD, fabrics_logs, group_folders, holds_journals, recorded_journal_dir};
 use crate::data_folder::store::JoinStore;
 
-/// `fabrics_wal` is `Consensus.WALDir`, where Fabric's orderer may have left write-ahead logs.
+/// Checks that no part of the node's data is missing. `fabrics_wal` is `Consensus.WALDir`, where Fabric's orderer may
+/// have left write-ahead logs.
 ///
 /// # Errors
 /// The cause and the remedy.
@@ -81,8 +83,8 @@ fn find_journals(data_dir: &Path, journal_dir: Option<&Path>) -> anyhow::Result<
     Ok((Journals::Absent, PathBuf::new()))
 }
 
-/// Describes a link to chains that leads nowhere, or else a log if there is nothing at all to take over. The registrar
-/// looks after a single chain that is missing.
+/// Describes a sign that the chains of Fabric's orderer are missing: a dangling link to them, or a write-ahead log with
+/// no chain at all beside it. The registrar handles a single missing chain.
 fn trace_of_chains(data_dir: &Path, fabrics_wal: Option<&Path>) -> anyhow::Result<Option<String>> {
     let folder = data_dir.join(CHAINS);
     let mut channels = presence::names(&folder)?;

@@ -38,21 +38,21 @@ impl JoinBlock {
     }
 }
 
-/// Which member of a group this node is, and the key that the channel configuration knows it by.
+/// Which member of a group this node is, and the key by which the channel configuration identifies it.
 #[derive(Clone, Debug)]
 pub struct Membership {
-    /// Our place.
+    /// This node's replica number in the group.
     pub me: ReplicaId,
     /// The private key of our pinned public key.
     pub pinned: Arc<SigningKey>,
 }
 
-/// The keys that a consenter is known by: of its enrolment identity (type BFT), or of its TLS certificate (type
-/// etcdraft).
+/// The keys by which a channel may identify this node as a consenter: that of its enrolment identity (type BFT), or of
+/// its TLS certificate (type etcdraft).
 #[derive(Clone, Debug)]
 pub(crate) struct OurKeys {
     pub(crate) identity: Arc<SigningIdentity>,
-    /// A standalone frontend is no member, even with the keys of one.
+    /// False at a standalone frontend, which is no member of a group even if it has a member's keys.
     pub(crate) may_vote: bool,
     /// The key of the TLS server certificate. A standalone frontend has none.
     pub(crate) tls: Arc<ArcSwapOption<SigningKey>>,
@@ -68,7 +68,7 @@ impl OurKeys {
         self.identity.creator()
     }
 
-    /// The token that holds its key.
+    /// The HSM token that holds the enrolment key, if one does.
     pub(crate) fn token(&self) -> Option<&TokenKey> {
         self.identity.key().token()
     }
@@ -88,7 +88,8 @@ impl OurKeys {
     }
 }
 
-/// How a consenter signs blocks under this configuration: in the shorter way wherever peers understand it.
+/// How this consenter names itself in block signatures: by its id wherever peers understand that, and otherwise by its
+/// full identity.
 pub(crate) fn signature_style(config: &ChannelConfig, group: &OrderingGroup, me: ReplicaId) -> SignatureStyle {
     let consenter = group.consenter(me).filter(|consenter| config.has_bft_capability() && consenter.identity.is_some());
     consenter.map_or(SignatureStyle::Creator, |consenter| SignatureStyle::Identifier(consenter.id))

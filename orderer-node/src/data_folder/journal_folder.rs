@@ -24,19 +24,19 @@ pub(crate) fn pair(data_dir: &Path, journal_dir: Option<&Path>) -> anyhow::Resul
     let id = match found.map_or_else(|| mark(folder), Ok) {
         Ok(id) => id,
         Err(error) if has_groups => return Err(error),
-        // A node without channels needs no journal yet.
+        // A node without groups needs no journal yet, so an unwritable folder is only a warning.
         Err(error) => {
             tracing::warn!("no channel can be joined until BFT.JournalDir can be written: {}", describe(&error));
             return if_exists(fs::remove_file(&record), &record).map(drop);
         }
     };
     let text = format!("{id}\n{}", folder.display());
-    // Nothing is written again, so that a node with a full disk still starts.
+    // Write the record only if it has changed, so that a node with a full disk still starts.
     if recorded.as_deref() == Some(text.trim()) { Ok(()) } else { write(data_dir, RECORD, &text) }
 }
 
-/// Checks the folder for a command that reads the journals of a stopped node. Records nothing, because the node does
-/// not run with what is there.
+/// Checks the journals' folder for a command that reads the journals of a stopped node. Records nothing, because the
+/// node does not run with what is there.
 ///
 /// # Errors
 /// The journals of the last start are in another folder, or this one holds others.
@@ -45,14 +45,16 @@ pub(crate) fn check_for_command(data_dir: &Path, journal_dir: Option<&Path>) -> 
     check(data_dir, journal_dir).map(drop)
 }
 
-/// A command that lacks the node's settings would take intact journals for lost.
+/// Fails if the node's journals are in another folder than `journal_dir`. A command that was run without the node's
+/// settings would otherwise take intact journals for lost.
 pub(crate) fn check_not_elsewhere(data_dir: &Path, journal_dir: Option<&Path>) -> anyhow::Result<()> {
     let remedy = "give this command the node's Consensus.WALDir and BFT.JournalDir. If the node was stopped while it \
                   moved its journals, start it first";
     check_named(data_dir, journal_dir, remedy)
 }
 
-/// The same, with the `remedy` of a command that learns the folder in another way.
+/// Fails, with this `remedy`, if the node's last start recorded another folder than `journal_dir` and that folder holds
+/// journals.
 pub(crate) fn check_named(data_dir: &Path, journal_dir: Option<&Path>, remedy: &str) -> anyhow::Result<()> {
     let recorded = recorded(data_dir)?;
     let Some(was) = recorded.as_deref() else { return Ok(()) };
@@ -65,7 +67,7 @@ pub(crate) fn check_named(data_dir: &Path, journal_dir: Option<&Path>, remedy: &
     Ok(())
 }
 
-/// Gives `to` the id of `from`, so that the record holds for both while the journals move.
+/// Gives the journal folder `to` the id of `from`, so that the data folder accepts both while the journals move.
 ///
 /// # Errors
 /// `to` holds other journals, or the disk fails.
@@ -78,9 +80,9 @@ pub(crate) fn share_id(from: &Path, to: &Path) -> anyhow::Result<()> {
     write(to, ID, &id)
 }
 
-/// Takes the id from a folder that the journals have left.
+/// Deletes the id file of a folder that the journals have left.
 pub(crate) fn unmark(folder: &Path) {
-    // An id without journals does no harm.
+    // Ignore a failure: an id file without journals does no harm.
     drop(fs::remove_file(folder.join(ID)));
 }
 

@@ -1,7 +1,8 @@
-//! Notices that Fabric's files have blocks which the node's `joined`, or its ledger, knows nothing of.
+//! Detects that the files of Fabric's orderer have blocks which this node has not taken over, so that the node would
+//! fork the chain.
 //!
-//! Either Fabric's orderer has run again since the takeover, or `joined` is older than the export that it lies in. In an
-//! export Fabric's blocks may follow ours, so there any later block counts.
+//! Either Fabric's orderer has run again since the takeover, or `joined` is older than the export that it lies in. In
+//! an export Fabric's blocks may follow ours, so there any later block counts.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -22,12 +23,14 @@ use crate::data_folder::stock;
 use crate::data_folder::stock::Found;
 use crate::data_folder::store::JoinStore;
 
-/// Commands read only our ledgers, which lack those blocks.
+/// Fails if Fabric's orderer has added blocks to a chain since the takeover. Commands read only our ledgers, which lack
+/// those blocks.
 pub(crate) fn check_for_command(data_dir: &Path, store: &JoinStore) -> anyhow::Result<()> {
     check(data_dir, store, |_| true)
 }
 
-/// A start copies them while the channel has not opened, but on an export only after a rehearsal.
+/// Fails if Fabric's orderer has added blocks to a chain since the takeover. An unfinished takeover passes, because the
+/// start copies the new blocks. In an export it does not: that needs a new rehearsal.
 pub(crate) fn check_for_start(data_dir: &Path, store: &JoinStore) -> anyhow::Result<()> {
     check(data_dir, store, |mark| !Mark::is_asking(mark) || is_export(data_dir))
 }
@@ -59,8 +62,9 @@ fn check(data_dir: &Path, store: &JoinStore, counts: impl Fn(Option<Mark>) -> bo
     Ok(())
 }
 
-/// For a command that lets a chain go on where our ledger ends, with no quorum to correct it. It goes by no mark, because
-/// one from a backup says nothing of this export.
+/// In an export, fails if Fabric's chain has a block that our ledger lacks. This guards commands that continue a chain
+/// from our ledger with no quorum to correct them. Takeover marks are ignored, because one from a backup says nothing
+/// about this export.
 pub(crate) fn check_ledgers(data_dir: &Path, is_wanted: impl Fn(&ChannelId) -> bool) -> anyhow::Result<()> {
     if !is_export(data_dir) {
         return Ok(());
@@ -87,7 +91,8 @@ pub(crate) fn check_ledgers(data_dir: &Path, is_wanted: impl Fn(&ChannelId) -> b
     Ok(())
 }
 
-/// The hash of a block covers all before it. One that is pruned or damaged here cannot be compared.
+/// Does the ledger contain the block with this header, and so all blocks before it? A block that is pruned or damaged
+/// here cannot be compared, and counts as contained.
 fn has_reached(ledger: &Ledger, header: &BlockHeader) -> bool {
     match ledger.read(header.number) {
         Ok(Some(stored)) => stored.header == *header,
@@ -95,8 +100,9 @@ fn has_reached(ledger: &Ledger, header: &BlockHeader) -> bool {
     }
 }
 
-/// For channels that are restored beside a quorum of this service, which has Fabric's blocks. Call it before the backup is
-/// copied, so that an outdated mark never lies in the data folder.
+/// Marks Fabric's chains as never to be taken over if they are longer than the backup knows. That is safe for channels
+/// that are restored beside a quorum of this service, which has Fabric's blocks. Call this before the backup is copied,
+/// so that an outdated takeover mark never lies in the data folder.
 pub(crate) fn spend_outdated_marks(
     data_dir: &Path,
     store: &JoinStore,
@@ -109,7 +115,7 @@ pub(crate) fn spend_outdated_marks(
             continue;
         }
         let mark = backup.map(|backup| JoinStore::marked_in(&backup.join(JOINED), &id)).transpose()?.flatten();
-        // A chain that cannot be read must not stop a node that needs nothing of it.
+        // Treat an unreadable chain as outdated: it must not stop a node that needs nothing of it.
         if !matches!(overtaken_after(data_dir, &id, &dir, mark), Ok(None)) {
             store.mark(&id, Mark::Spent)?;
         }
@@ -117,8 +123,9 @@ pub(crate) fn spend_outdated_marks(
     Ok(())
 }
 
-/// For a channel that was joined instead of taken over. Without a mark, a start on an export would take it for one from an
-/// old backup. Call it once the join has succeeded: after a refused one, the next start must try the takeover again.
+/// In an export, marks Fabric's chain of a channel that was joined instead as never to be taken over. Without the mark,
+/// a start would take the channel for one from an old backup. Call this once the join has succeeded: after a refused
+/// one, the next start must try the takeover again.
 pub(crate) fn spend_mark_of_joined(data_dir: &Path, store: &JoinStore, id: &ChannelId) -> anyhow::Result<()> {
     if is_export(data_dir) && store.marked(id)?.is_none() && stock::channels(data_dir)?.contains_key(id) {
         store.mark(id, Mark::Spent)?;
@@ -126,11 +133,13 @@ pub(crate) fn spend_mark_of_joined(data_dir: &Path, store: &JoinStore, id: &Chan
     Ok(())
 }
 
-/// The last block that a joined channel with this mark accounts for, if the chain in `dir` goes on after it.
+/// If Fabric's chain in `dir` has blocks beyond the last one that this node knows of, by its takeover mark or its
+/// ledger, returns the number of that last block.
 fn overtaken_after(data_dir: &Path, id: &ChannelId, dir: &Path, mark: Option<Mark>) -> anyhow::Result<Option<u64>> {
     let last = match mark {
         Some(Mark::Asking(last) | Mark::Open(last)) => last,
-        // The channel began with this service, or its mark is lost.
+        // Without a takeover mark, the channel began with this service or the mark is lost. Go by the ledger's height
+        // then.
         None if is_export(data_dir) => {
             let ledger = read_ledger(&data_dir.join("ledger").join(id.as_str())).ok().flatten();
             ledger.map_or(0, |ledger| ledger.height().saturating_sub(1))

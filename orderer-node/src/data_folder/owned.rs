@@ -6,7 +6,8 @@ use std::path::{Component, Path, PathBuf};
 use anyhow::{Context as _, ensure};
 use replica_host::disk::presence;
 
-/// The data folder itself passes, and so does any other name in it. Neither path need exist.
+/// Refuses a folder within one of the node's own entries of the data folder. The data folder itself passes, and so does
+/// any other name in it. Neither path need exist.
 ///
 /// # Errors
 /// `dir` lies in something of the node's, or is reached through it. The caller adds the remedy.
@@ -14,9 +15,10 @@ pub(crate) fn check_not_owned(dir: &Path, data_dir: &Path) -> anyhow::Result<()>
     check_outside(dir, data_dir, &OWNED)
 }
 
-/// The same for a released option, which must go on working wherever it is safe: only what the node deletes is refused.
+/// Like [`check_not_owned`], but refuses only the places that the node deletes. It is for an option of an earlier
+/// release, which must go on working wherever it is safe.
 pub(crate) fn check_not_deleted(dir: &Path, data_dir: &Path) -> anyhow::Result<()> {
-    // A user may work in a folder without the right to walk there from the root.
+    // Accept a path that cannot be resolved: a user may work in a folder without the right to walk there from the root.
     if resolve(&std::path::absolute(dir)?).is_err() {
         return Ok(());
     }
@@ -42,7 +44,7 @@ pub(crate) fn is_owned(name: &str) -> bool {
 
 fn check_outside(dir: &Path, data_dir: &Path, names: &[&str]) -> anyhow::Result<()> {
     let (absolute, data_dir) = (std::path::absolute(dir)?, std::path::absolute(data_dir)?);
-    // A link that leads out again would go with the folder that holds it.
+    // Check every ancestor too: a path that leaves the node's folder again by a link would break when that folder goes.
     let passed = absolute.ancestors().map(resolve).collect::<anyhow::Result<Vec<_>>>()?;
     for owned in names.iter().map(|name| data_dir.join(name)) {
         ensure!(
@@ -66,7 +68,8 @@ pub(crate) fn resolve(path: &Path) -> anyhow::Result<PathBuf> {
 /// A node of any release leaves this file in its data folder, and Fabric's orderer does not.
 const MARK_OF_USE: &str = "joined/lock";
 
-/// A start empties `removed`, a restore deletes `restoring`, and a folder in `ledger` goes with the channel of its name.
+/// The folders whose content the node deletes: a start empties `removed`, a restore deletes `restoring`, and a folder
+/// in `ledger` goes with the channel of its name.
 const DELETED: [&str; 3] = ["ledger", "removed", "restoring"];
 
 /// The names in the data folder that the node or its commands use (docs/backup-and-recovery.md#the-data-folder).

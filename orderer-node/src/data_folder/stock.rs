@@ -21,11 +21,12 @@ use super::sync_dir;
 use crate::data_folder::join_block::{JoinBlock, check_type};
 use crate::error_text::describe;
 
-/// What the orderer has of a channel.
+/// What Fabric's orderer has stored of a channel.
 pub enum Found {
-    /// The folder of its blocks.
+    /// The folder of the channel's block files.
     Chain(PathBuf),
-    /// The file of a join block. Nothing vouches for blocks that have not reached it.
+    /// The join block of an unfinished join. Blocks that have not reached the join block are not used, because nothing
+    /// vouches for them.
     Join(PathBuf),
 }
 
@@ -40,7 +41,8 @@ pub fn channels(location: &Path) -> anyhow::Result<BTreeMap<ChannelId, Found>> {
     let mut all: BTreeMap<_, _> = chains(location)?.into_iter().map(|(id, dir)| (id, Found::Chain(dir))).collect();
     for (id, file) in pending_joins(location)? {
         let number = read_join(&id, &file).map_or(0, |join| join.number);
-        // A chain that cannot be read may have reached the block, and fails at its import.
+        // Keep an unreadable chain instead of its join block: it may have reached that block, and its import reports
+        // the error.
         let may_have = |dir| !block_at(dir, number).is_ok_and(|block| block.is_none());
         if !matches!(all.get(&id), Some(Found::Chain(dir)) if may_have(dir)) {
             all.insert(id, Found::Join(file));
@@ -63,7 +65,8 @@ pub fn genesis(dir: &Path) -> anyhow::Result<Bytes> {
     Ok(block.encode_to_vec().into())
 }
 
-/// Verifies and stores the blocks that the ledger lacks, and tells the height now and then.
+/// Verifies and stores the blocks of Fabric's chain in `dir` that the ledger lacks. Calls `tell` with the height now
+/// and then.
 pub fn copy(id: &ChannelId, dir: &Path, ledger: &Ledger, tell: impl Fn(u64)) -> anyhow::Result<VerifiedChain> {
     let (mut chain, mut progress) = (VerifiedChain::below(ledger, ledger.certified_height())?, ProgressPace::new());
     let first = if is_copy_of(ledger, dir) { chain.next() } else { 0 };
@@ -85,7 +88,7 @@ pub fn copy(id: &ChannelId, dir: &Path, ledger: &Ledger, tell: impl Fn(u64)) -> 
     ledger.sync()?;
     let config = chain.config().context("there is no block")?;
     check_type(config, "migrate the channel to etcdraft with Fabric's orderers first").map_err(anyhow::Error::msg)?;
-    // A group opens a chain at block 0 only if that has a data hash.
+    // A group can continue a chain right after block 0 only if that block has a data hash.
     ensure!(
         chain.next() > 1 || !block_at(dir, 0)?.is_some_and(|block| block.is_unhashed_genesis()),
         "its only block has no data hash: let Fabric's orderers make one more block first"
@@ -93,12 +96,13 @@ pub fn copy(id: &ChannelId, dir: &Path, ledger: &Ledger, tell: impl Fn(u64)) -> 
     Ok(chain)
 }
 
-/// Where a rehearsal copies a chain to. The channel may be removed or made anew before the takeover, so that is no ledger yet.
+/// The folder to which `orderer rehearse` copies a chain. It is not the channel's ledger yet, because the channel may
+/// be removed or created anew before the takeover.
 pub fn copy_dir(location: &Path, id: &ChannelId) -> PathBuf {
     location.join(REHEARSAL).join("ledger").join(id.as_str())
 }
 
-/// Where it leaves the digests of the chain's last envelopes.
+/// The file in which `orderer rehearse` leaves the digests of the chain's last envelopes.
 pub fn digests_file(location: &Path, id: &ChannelId) -> PathBuf {
     location.join(REHEARSAL).join(format!("{id}.digests"))
 }
@@ -114,14 +118,16 @@ pub fn adopt_copy(copy: &Path, dir: &Path, ledger_dir: &Path) -> anyhow::Result<
     ledgers.ancestors().take(2).try_for_each(sync_dir)
 }
 
-/// The hash of the newest block covers all before it.
+/// Is the ledger a prefix of Fabric's chain in `dir`? Only its newest block is compared, because that hash covers all
+/// earlier blocks.
 pub fn is_copy_of(ledger: &Ledger, dir: &Path) -> bool {
     let hash_at =
         |number| Some(block_at(dir, number).ok()?.filter(|block| !block.is_unhashed_genesis())?.header?.hash());
     ledger.tip().is_none_or(|tip| hash_at(tip.number) == Some(tip.header_hash))
 }
 
-/// A group that has gone on after block `last` would order another in the place of this one.
+/// The block that Fabric's orderer has written after block `last`, if any. A group that continued after `last` would
+/// order another block in its place.
 pub fn block_after(dir: &Path, last: u64) -> anyhow::Result<Option<Block>> {
     block_at(dir, last.saturating_add(1)).with_context(|| {
         format!(
@@ -132,7 +138,7 @@ pub fn block_after(dir: &Path, last: u64) -> anyhow::Result<Option<Block>> {
     })
 }
 
-/// The chain ends before bytes that are no block.
+/// Reads one block of Fabric's chain in `dir`. Malformed bytes count as the end of the chain.
 pub fn block_at(dir: &Path, number: u64) -> Result<Option<Block>, FabricLedgerError> {
     match FabricBlocks::open_at(dir, number).and_then(|mut blocks| blocks.next().transpose()) {
         Err(FabricLedgerError::Malformed { .. }) => Ok(None),
@@ -140,7 +146,8 @@ pub fn block_at(dir: &Path, number: u64) -> Result<Option<Block>, FabricLedgerEr
     }
 }
 
-/// Why a channel cannot be taken over. Missing rights get their remedy, because that for damage deletes blocks.
+/// Explains why a channel cannot be taken over. A missing permission gets its own remedy, because the remedy for damage
+/// deletes blocks.
 pub fn obstacle(error: &anyhow::Error) -> String {
     match error.downcast_ref() {
         Some(FabricLedgerError::Io { source, .. }) if source.kind() == ErrorKind::PermissionDenied => {

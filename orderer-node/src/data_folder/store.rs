@@ -21,20 +21,20 @@ use replica_host::disk::{DirDisk, Disk, DiskError, OverlayDisk, presence};
 /// The folder of join blocks: `<channel>.block`, and `<channel>.removing` from the moment a removal begins until
 /// nothing of the channel is left. Beside them `<channel>.taken-over` says what became of a chain of Fabric's own
 /// orderer, and `<channel>.left` which groups the channel has left. `FENCED` and `SIGNED` hold what a
-/// [recovery](crate::commands::recovery) has committed the node to, `LEVEL` its operator's consent, and `NOTES` its other
-/// [`Notes`].
+/// [recovery](crate::commands::recovery) has committed the node to, `LEVEL` its operator's consent, and `NOTES` its
+/// other [`Notes`].
 #[derive(Debug)]
 pub(crate) struct JoinStore {
     disk: Arc<dyn Disk>,
-    /// Channels are prepared in parallel, and all files share one temporary name.
+    /// Serialises writes, because channels are prepared in parallel and all files share one temporary name.
     writing: Mutex<()>,
     notes: ArcSwap<Notes>,
-    /// The join blocks that a frontend's configuration names. They are not stored, so each counts until it is taken out
-    /// there.
+    /// The join blocks that a standalone frontend's settings name. They are not stored, so each counts only while the
+    /// settings name it.
     configured: BTreeMap<ChannelId, Bytes>,
 }
 
-/// What the folder held when the node started.
+/// What the folder `joined` held when the node started.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct StoredJoins {
     /// Channels with their join blocks.
@@ -79,8 +79,9 @@ impl JoinStore {
         ))
     }
 
-    /// Has a store been opened at `dir`? In every release that leaves a file, the lock, which stays when all channels are
-    /// removed. An empty volume or its mount point has at most folders and hidden files.
+    /// Has a node or a command ever opened the folder `joined` at `dir`? In every release that leaves the lock file,
+    /// which stays when all channels are removed. An empty volume or its mount point has at most folders and hidden
+    /// files.
     pub(crate) fn is_used(dir: &Path) -> Result<bool, DiskError> {
         for name in presence::names(dir)? {
             if !presence::is_foreign(&name) && !presence::is_dir(&dir.join(name))? {
@@ -95,7 +96,7 @@ impl JoinStore {
         [State::Joined, State::Removing].iter().any(|state| presence::may_exist(&dir.join(file_name(channel, *state))))
     }
 
-    /// Fails if the join block that is kept for `channel` is of another one, which it has `named`.
+    /// Fails if the join block stored for `channel` belongs to another channel, `named`.
     pub(crate) fn check_name(channel: &str, named: &ChannelId) -> anyhow::Result<()> {
         anyhow::ensure!(
             named.as_str() == channel,
@@ -105,7 +106,8 @@ impl JoinStore {
         Ok(())
     }
 
-    /// The notes of the store at `dir`, which may be in use. Whoever opens it hears if they cannot be read.
+    /// Reads the file `NOTES` in the folder `joined` at `dir`, which may be in use. An unreadable file gives no notes;
+    /// opening the store reports that error.
     pub(crate) fn notes_in(dir: &Path) -> Notes {
         std::fs::read(dir.join(NOTES)).map(|bytes| read_notes(&bytes)).unwrap_or_default()
     }
@@ -139,7 +141,7 @@ impl JoinStore {
         self.write(&file_name(channel, State::Joined), block)
     }
 
-    /// Notes what became of a chain that was found here. Durable when this returns.
+    /// Records how far the takeover of a channel from Fabric's orderer has come. Durable when this returns.
     pub(crate) fn mark(&self, channel: &ChannelId, mark: Mark) -> Result<(), DiskError> {
         self.write(&file_name(channel, State::Marked), mark.to_string().as_bytes())
     }
@@ -161,7 +163,7 @@ impl JoinStore {
         Some(Level(level).clamp(Level::FIRST, Level::HIGHEST))
     }
 
-    /// Durable when this returns.
+    /// Records the operator's consent to a level. Durable when this returns.
     pub(crate) fn note_consent(&self, level: Level) -> Result<(), DiskError> {
         self.write(LEVEL, format!("{level}\n").as_bytes())
     }
@@ -176,23 +178,27 @@ impl JoinStore {
         self.add_hashes(FENCED, groups.map(|group| [group.0]))
     }
 
-    /// The blocks that this node has signed outside consensus, by their predecessors.
+    /// The hashes of the blocks that this node has signed in disaster recoveries, each keyed by the hash of the
+    /// previous block.
     pub(crate) fn signed(&self) -> anyhow::Result<BTreeMap<Hash, Hash>> {
         Ok(self.read_hashes(SIGNED)?.into_iter().map(|[previous, hash]| (previous, hash)).collect())
     }
 
-    /// Adds links to the signed ones. They are durable when this returns.
+    /// Records blocks that this node signs in a disaster recovery, each as its previous hash and its own. Durable when
+    /// this returns.
     pub(crate) fn note_signed(&self, links: impl Iterator<Item = (Hash, Hash)>) -> anyhow::Result<()> {
         self.add_hashes(SIGNED, links.map(<[Hash; 2]>::from))
     }
 
-    /// Fails if the promises in a folder `joined` cannot be read. The disk should be one that keeps changes to itself.
+    /// Fails if the files `FENCED` and `SIGNED`, which record what recoveries have committed the node to, cannot be
+    /// read. `disk` should keep changes in memory.
     pub(crate) fn check_promises(disk: Arc<dyn Disk>) -> anyhow::Result<()> {
         let (store, _) = Self::over(disk)?;
         store.fenced().and_then(|_| store.signed()).map(drop)
     }
 
-    /// Adds the promises in another folder `joined` of this node. Either may be the newer one.
+    /// Merges the files `FENCED` and `SIGNED` of another folder `joined` of this node, such as a backup, into ours.
+    /// Either may be the newer one.
     pub(crate) fn keep_promises_of(&self, dir: &Path) -> anyhow::Result<()> {
         let (other, _) = Self::over(Arc::new(OverlayDisk::open(dir)?))?;
         let (fenced, signed) = (other.fenced()?, other.signed()?);
@@ -202,7 +208,8 @@ impl JoinStore {
         if signed.is_empty() { Ok(()) } else { self.note_signed(signed.into_iter()) }
     }
 
-    /// Lines of `N` hashes in hexadecimal. A promise that cannot be read is not taken for none.
+    /// Reads a file whose lines have `N` hashes in hexadecimal. A damaged file is an error, so that the node never
+    /// forgets what it has committed to.
     fn read_hashes<const N: usize>(&self, name: &str) -> anyhow::Result<BTreeSet<[Hash; N]>> {
         let noted = self.read_if_any(name)?.unwrap_or_default();
         let hash = |word: &str| Hash::try_from(hex::decode(word).ok()?).ok();
@@ -230,13 +237,13 @@ impl JoinStore {
         }
     }
 
-    /// What became of the chain that was found here, if one was.
+    /// How far the takeover of this channel from Fabric's orderer has come. `None` if there was no takeover.
     pub(crate) fn marked(&self, channel: &ChannelId) -> Result<Option<Mark>, DiskError> {
         let Some(bytes) = self.read_if_any(&file_name(channel, State::Marked))? else { return Ok(None) };
         Ok(Some(Mark::parse(&String::from_utf8_lossy(&bytes))))
     }
 
-    /// The same of the store at `dir`, which may be in use.
+    /// Like [`Self::marked`], for the folder `joined` at `dir`, which may be in use.
     pub(crate) fn marked_in(dir: &Path, channel: &ChannelId) -> anyhow::Result<Option<Mark>> {
         let file = dir.join(file_name(channel, State::Marked));
         if !presence::exists(&file)? {
@@ -268,13 +275,13 @@ impl JoinStore {
         }
     }
 
-    /// Forgets that a channel was joined, and nothing else.
+    /// Deletes the channel's join block, and keeps its other files.
     pub(crate) fn forget(&self, channel: &ChannelId) -> Result<(), DiskError> {
         self.disk.remove(&file_name(channel, State::Joined))?;
         self.disk.sync_names()
     }
 
-    /// Forgets a channel of which nothing is left.
+    /// Deletes the marker of a removal, once nothing of the channel is left.
     pub(crate) fn end_removal(&self, channel: &ChannelId) -> Result<(), DiskError> {
         self.disk.remove(&file_name(channel, State::Removing))?;
         self.disk.sync_names()

@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::config::group_folders;
 
-/// The content of the file.
+/// The content of a group's `settings.toml`.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Founded {
     /// [`OrderingGroup::plain_id`], in hex.
@@ -52,7 +52,7 @@ pub(crate) fn note_decided(groups: &Path, group: GroupId) -> anyhow::Result<()> 
     Ok(folder.sync_names()?)
 }
 
-/// Does the folder of a group hold a decision? Those of earlier releases count as holding one.
+/// Does the folder of a group hold a decision? A folder written by an earlier release counts as holding one.
 pub(crate) fn has_decided(groups: &Path, group: GroupId) -> anyhow::Result<bool> {
     let folder = groups.join(hex::encode(group.0));
     let listed = std::fs::read_dir(&folder).and_then(|all| all.map(|entry| Ok(entry?.file_name())).collect());
@@ -60,7 +60,7 @@ pub(crate) fn has_decided(groups: &Path, group: GroupId) -> anyhow::Result<bool>
         Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => return Ok(false),
         names => names.with_context(|| format!("cannot read {}", folder.display()))?,
     };
-    // A new folder is there before its first file.
+    // Ignore the lock and the temporary file, which a new folder has before its first real file.
     names.retain(|name| name != NEW && name != "lock");
     Ok(!names.is_empty() && names.iter().all(|name| name != UNDECIDED))
 }
@@ -83,7 +83,8 @@ pub(crate) fn check(groups: &Path, group: &OrderingGroup) -> anyhow::Result<()> 
     Ok(())
 }
 
-/// The group of a span that its channel has left. `settings` count if the span names none and has not worked here.
+/// The group that ordered the blocks of `span` before the channel moved on. It has the shared settings that the span
+/// names, or else those stored for its consenters, or else `settings`.
 ///
 /// # Errors
 /// The consenters cannot form a group, or the disk fails.
@@ -93,7 +94,8 @@ pub(crate) fn former_group(
     settings: &GroupSettings,
 ) -> anyhow::Result<OrderingGroup> {
     let group = span.group(settings)?;
-    // An unreadable folder fails the start of its group, which stops no channel.
+    // Treat an unreadable folder as this group's. That fails only the start of the former group, which stops no
+    // channel.
     let has_worked = || has_decided(groups, group.id()).unwrap_or_else(|_| is_known(groups, group.id()));
     if group.named_settings().is_some() || has_worked() {
         return Ok(group);
@@ -106,7 +108,8 @@ pub(crate) fn former_group(
 
 /// The settings of another group of the same consenters that has worked here.
 fn others(groups: &Path, group: &OrderingGroup) -> anyhow::Result<Option<GroupSettings>> {
-    // Groups from before there were settings have no such file, and are named by the plain id.
+    // A group from before shared settings existed has no `settings.toml`, and its folder is named by its id under plain
+    // settings.
     let plain = groups.join(hex::encode(group.plain_id().0));
     if has_decided(groups, group.plain_id())? && !presence::exists(&plain.join(FILE))? {
         return Ok(Some(GroupSettings::plain()));

@@ -46,26 +46,27 @@ impl DiskSpace {
 }
 
 impl Inodes {
-    /// The minimum that a node keeps free: enough for the next journal files, block files and checkpoints.
+    /// The fewest free inodes that a node keeps: enough for the next journal files, block files and checkpoints.
     #[must_use]
     pub fn least(self) -> u64 {
         (self.total / 20).clamp(INODES_LEAST_MIN, INODES_LEAST_MAX)
     }
 
-    /// A node with fewer warns, before it refuses anything.
+    /// Below this number of free inodes a node warns, before it refuses anything.
     #[must_use]
     pub fn warned_below(self) -> u64 {
         2 * self.least()
     }
 
-    /// Some file systems report no inodes at all, and others report their files and never a free one.
+    /// `None` if the inode counts mean nothing. Some file systems report no inodes at all, and others never report a
+    /// free one although files can be created.
     fn if_counted(self, can_create_file: impl FnOnce() -> bool) -> Option<Self> {
         (self.total > 0 && (self.free > 0 || !can_create_file())).then_some(self)
     }
 }
 
-/// Takes so many bytes and a few inodes in the folder, and gives them back. The figures of a disk do not show the quota
-/// of a user or group.
+/// Tests whether `bytes` and a few inodes can be allocated in the folder, and frees them again. A disk's statistics do
+/// not show the quota of a user or group.
 pub(crate) fn try_to_take(dir: &Path, bytes: u64) -> io::Result<()> {
     let files = (0..INODES_LEAST_MIN).map(|_| unnamed_file(dir)).collect::<io::Result<Vec<_>>>()?;
     let each = i64::try_from(bytes.div_ceil(INODES_LEAST_MIN).max(1)).unwrap_or(i64::MAX);
@@ -81,7 +82,7 @@ pub(crate) fn says_full(error: &io::Error) -> bool {
 pub(crate) fn unnamed_file(dir: &Path) -> io::Result<File> {
     static MADE: AtomicU64 = AtomicU64::new(0);
     let path = dir.join(format!(".probe-{}-{}", std::process::id(), MADE.fetch_add(1, Ordering::Relaxed)));
-    // A crash may have left the name.
+    // Remove a probe file of the same name that a crash may have left.
     drop(fs::remove_file(&path));
     let file = private::create_new(&path)?;
     fs::remove_file(&path).map(|()| file)

@@ -32,7 +32,7 @@ use crate::fault::Fault;
 pub struct Disks(pub(crate) Vec<PathBuf>);
 
 impl Disks {
-    /// Those of this configuration.
+    /// The data folder and the journals' folder of these settings.
     #[must_use]
     pub fn of(config: &Config) -> Self {
         Self([Some(config.data_dir.clone()), config.journal_dir.clone()].into_iter().flatten().collect())
@@ -59,8 +59,8 @@ impl Disks {
         }
     }
 
-    /// The lack of space that keeps the process from starting. After a stop on a full disk the process needs more, or
-    /// the next stop would follow at once.
+    /// Describes the lack of disk space that keeps the process from starting, if any. After a stop on a full disk the
+    /// process needs more space, or the next stop would follow at once.
     pub(crate) fn lack_at_start(&self) -> Option<String> {
         if has_ended_full() { self.lack_after_full() } else { self.lack(STARTED_AT) }
     }
@@ -85,12 +85,13 @@ impl Disks {
     pub fn begin_again_after(&self, error: &anyhow::Error) {
         let ended_full = is_lack_of_room(error);
         let has_forgotten = matches!(error.downcast_ref::<Fault>(), Some(Fault::Host(HostFault::Forgotten(_))));
+        // Restart after a full disk only if space is still lacking, so that the new process has something to wait for.
         // Space that the failed write released does not count.
         let has_reason = has_forgotten || ended_full && self.lack_after_full().is_some();
         if !has_reason {
             return;
         }
-        // The file may have been replaced by that of the next release.
+        // Fall back to `/proc/self/exe`, because an upgrade may have replaced the program's file.
         let program =
             std::env::current_exe().ok().filter(|path| path.exists()).unwrap_or_else(|| "/proc/self/exe".into());
         let mut variables: Vec<_> = std::env::vars_os().filter(|(name, _)| name != ENDED_FULL).collect();
@@ -104,14 +105,16 @@ impl Disks {
     fn lack(&self, quarters: u64) -> Option<String> {
         self.0.iter().find_map(|dir| {
             let missing = missing(DiskSpace::of(existing(dir))?, quarters)?;
-            // `df` shows free bytes beside a lack of inodes, so the system's own answer is worth quoting.
+            // Quote the error of creating a file: when inodes run out, `df` still shows free bytes, which would confuse
+            // the operator.
             let refusal = unnamed_file(existing(dir)).err().filter(says_full);
             let refusal = refusal.map_or_else(String::new, |error| format!(" (a new file fails with: {error})"));
             Some(format!("there is no space on the disk with {}{refusal}: {missing} are missing", dir.display()))
         })
     }
 
-    /// What keeps a node that has found no space from going on. The disk's figures may not show a quota.
+    /// Describes the lack of space that still blocks a node which has stopped on a full disk. It also tries an
+    /// allocation, because the disk's statistics may not show a quota.
     fn lack_after_full(&self) -> Option<String> {
         self.lack(CLOSED_AT).or_else(|| {
             self.0.iter().find_map(|dir| {
@@ -157,7 +160,7 @@ pub(crate) fn has_ended_full() -> bool {
     std::env::var_os(ENDED_FULL).is_some()
 }
 
-/// The folder itself may be made later.
+/// The nearest ancestor of `dir` that exists. The folder itself may not have been created yet.
 fn existing(dir: &Path) -> &Path {
     dir.ancestors().find(|dir| dir.exists()).unwrap_or(dir)
 }
@@ -170,21 +173,22 @@ fn least(total_bytes: u64) -> u64 {
 
 const MIB: u64 = 1024 * 1024;
 
-/// What must fit into a quota before a node goes on: a few journal files.
+/// The most bytes that must fit into a disk quota before a node that had run out of space goes on: a few journal files.
 const PROBED_BYTES_MAX: u64 = 64 * MIB;
 
-/// In quarters of the minimum.
+/// Below this free space the node refuses envelopes. This and the next three thresholds are in quarters of the minimum
+/// free space.
 const CLOSED_AT: u64 = 4;
 const REOPENED_AT: u64 = 5;
 const SHUT_AT: u64 = 2;
 const STARTED_AT: u64 = 1;
 
-/// Tells the process that begins again why it does.
+/// The environment variable that tells a restarted process that its predecessor ran out of disk space.
 const ENDED_FULL: &str = "BFT_ORDERER_ENDED_FULL";
 
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 
-/// While the node waits, it logs one line in this many checks.
+/// While the node waits for disk space, it logs one line in this many checks.
 const SAID_EVERY: u64 = 60;
 
 #[cfg(test)]

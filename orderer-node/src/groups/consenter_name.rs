@@ -7,7 +7,8 @@ use std::str::FromStr;
 use anyhow::ensure;
 use fabric_channel::{ChannelConfig, Consenter};
 
-/// An id is a position on type etcdraft, so only an address means one node in all channels.
+/// A consenter as an operator names it. On type etcdraft an id is only a position in one channel's list, so only an
+/// address means the same node in all channels.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum ConsenterName {
     Id(u32),

@@ -35,29 +35,31 @@ pub(crate) struct ChannelDestinations {
     settings: GroupSettings,
     /// Where the folders of groups are.
     groups: PathBuf,
-    /// For each group that backlogs are on their way to, the bytes that they may still take there.
+    /// For each group that receives envelopes left over from a move, the bytes of them that may still be submitted to
+    /// it.
     quotas: Arc<Mutex<BTreeMap<GroupId, Weak<Semaphore>>>>,
 }
 
 /// A channel in the group that orders it.
 pub(crate) struct Destination {
-    /// Submits to the group. A node that serves no clients has none for a channel's first group.
+    /// Submits envelopes to the channel's group. `None` for a channel's first group at a node that serves no clients.
     submitter: Option<Arc<dyn Submit>>,
     history: Arc<History>,
 }
 
-/// A channel, with the config blocks by which it has left groups, as far as those have been asked for.
+/// A channel, with a cache of the config block at which it left each former group.
 struct History {
     channel: Arc<JoinedChannel>,
     last_blocks: Mutex<BTreeMap<GroupId, u64>>,
     searches: Arc<tokio::sync::Mutex<Searches>>,
 }
 
-/// What has been read around a channel's moves, by the group that it has left.
+/// For each former group of a channel, the envelope digests that were read from the ledger to filter duplicates out of
+/// that group's backlog.
 #[derive(Default)]
 struct Searches {
     seen: BTreeMap<GroupId, Seen>,
-    /// Frees that memory when no search has come for a while.
+    /// The task that frees the cached digests when no search for duplicates has come for a while.
     forgetting: Option<JoinHandle<()>>,
 }
 
@@ -71,8 +73,8 @@ impl Destination {
 }
 
 impl History {
-    /// The config block with which the channel left this group. Each left-over command asks, and only the first reads
-    /// every config block.
+    /// The number of the config block with which the channel left this group. It is cached, because every left-over
+    /// command needs it and finding it reads every config block.
     fn last_block_of(&self, group: GroupId, groups: &Path, settings: &GroupSettings) -> anyhow::Result<Option<u64>> {
         let mut known = self.last_blocks.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(last) = known.get(&group) {
@@ -86,11 +88,12 @@ impl History {
         Ok(None)
     }
 
-    /// Waits for the turn of a search. One that its caller has given up keeps its thread, and those must not pile up.
+    /// Waits until no other search for duplicates runs on this channel. A search keeps its thread even if its caller
+    /// gives up, and such threads must not pile up.
     async fn begin_search(&self) -> OwnedMutexGuard<Searches> {
         let (mut turn, searches) = (Arc::clone(&self.searches).lock_owned().await, Arc::clone(&self.searches));
         let forgetting = spawn(async move {
-            // The time counts from the end of this search.
+            // Wait for this search to release the lock, so that the cache's lifetime counts from its end.
             drop(searches.lock().await);
             tokio::time::sleep(SEEN_KEPT).await;
             searches.lock().await.seen.clear();
@@ -160,7 +163,8 @@ impl Destinations for ChannelDestinations {
             let Onward::To(now) = known.after(channel, group) else { return None };
             (now.submitter.clone()?, Arc::clone(&now.history.channel), known.get(channel)?.0)
         };
-        // Until then the members drop its requests, which would fill the frontend's window for all channels of the group.
+        // Wait until the new group has opened the channel. Before that its members drop the channel's requests, which
+        // would fill the frontend's window for all channels of the group.
         drop(joined.open.subscribe().wait_for(|is_open| *is_open).await);
         Some(Arc::new(Rationed { frontend, quota: self.quota_of(next) }))
     }
@@ -184,12 +188,13 @@ impl Destinations for ChannelDestinations {
         let (given, groups, settings) = (envelopes.clone(), self.groups.clone(), self.settings.clone());
         let mut searches = history.begin_search().await;
         let looking = spawn_blocking(move || {
-            // Without such a block they belong to another chain of this name.
+            // If the channel never left this group, the envelopes belong to an earlier chain of the same name, and are
+            // dropped.
             let Some(last) = history.last_block_of(group, &groups, &settings)? else { return Ok(Vec::new()) };
             let (joined, seen) = (&history.channel, searches.seen.entry(group).or_default());
             joined.search_after(last).not_ordered(envelopes, seen, |number| envelopes_of(&joined.ledger, number))
         });
-        // A duplicate is better than a lost envelope.
+        // If the search for duplicates fails, resubmit all envelopes: a duplicate is better than a lost envelope.
         match looking.await {
             Ok(Ok(envelopes)) => envelopes,
             Ok(Err(error)) => {
@@ -201,8 +206,8 @@ impl Destinations for ChannelDestinations {
     }
 }
 
-/// Submits backlogs within a part of the quota that the frontend's clients need too. A faulty member of a former group
-/// can add to them without end.
+/// Limits resubmitted backlogs to a part of the frontend's byte quota, which its clients need too. A faulty member of a
+/// former group can add to a backlog without end.
 struct Rationed {
     frontend: Arc<dyn Submit>,
     quota: Arc<Semaphore>,
@@ -210,13 +215,14 @@ struct Rationed {
 
 impl Submit for Rationed {
     fn submit(&self, submission: Submission<'_>) -> BoxFuture<'static, Result<(), SubmitError>> {
-        // An envelope above the whole bound takes all of it.
+        // An envelope that is larger than the whole backlog quota takes all of it, so that it can still be sent.
         let bytes = (submission.order.envelope().len() + ENVELOPE_OVERHEAD_BYTES).min(RESUBMITTED_BYTES_MAX);
         let Ok(permit) = Arc::clone(&self.quota).try_acquire_many_owned(bytes as u32) else {
             return Box::pin(std::future::ready(Err(SubmitError::Overloaded)));
         };
         let submitted = self.frontend.submit(submission);
-        // The frontend keeps the envelope even if the caller stops waiting, so the permit must outlive the caller.
+        // The frontend keeps the envelope even if the caller stops waiting, so a separate task holds its share of the
+        // byte quota until the outcome.
         let outcome = spawn(async move {
             let outcome = submitted.await;
             drop(permit);
@@ -231,11 +237,11 @@ fn envelopes_of(ledger: &Ledger, number: u64) -> anyhow::Result<Option<Vec<Bytes
     Ok(Some(read_body(&block.data()).map_err(anyhow::Error::msg)?.data))
 }
 
-/// Bytes of all backlogs that one group has been given and has not acknowledged.
+/// The most bytes of resubmitted envelopes that one group may have been sent without acknowledging them.
 const RESUBMITTED_BYTES_MAX: usize = SUBMITTED_BYTES_MAX / 4;
 
-/// How long the digests that a search has found are kept. This is much longer than the pauses between attempts from the
-/// spool.
+/// How long the digests that a search for duplicates has read stay cached. This is much longer than the pauses between
+/// attempts to resubmit a stored backlog.
 const SEEN_KEPT: Duration = Duration::from_secs(60);
 
 #[cfg(test)]

@@ -83,8 +83,8 @@ impl Prepared {
     /// was started with [`Self::observer`].
     pub(crate) fn start(self, host: Arc<SessionHost>, mesh: &MeshHandle) -> EmbeddedFrontend {
         let (me, replicas, status) = (host.me, host.view.replicas(), host.status.clone());
-        // Report no leader while the replica is out of sync or transferring state. It executes nothing then, so only
-        // envelopes that other frontends have too may wait for it.
+        // Report no leader while the replica is out of sync or transferring state. It executes nothing then, so the
+        // frontend may leave to the leader only envelopes that other frontends have too.
         let leader = move || Some(status.borrow()).filter(|it| it.is_synced && !it.is_transferring).map(|it| it.leader);
         let (status, protocol) = (host.status.clone(), Arc::clone(&host.protocol));
         self.frontend
@@ -146,12 +146,12 @@ impl EmbeddedFrontend {
         Arc::new(self.0.clone())
     }
 
-    /// See [`FrontendHandle::set_quiescent`].
+    /// Tells the frontend whether its group has no channels left. See [`FrontendHandle::set_quiescent`].
     pub(crate) fn set_quiescent(&self, is_quiescent: bool) {
         self.0.set_quiescent(is_quiescent);
     }
 
-    /// See [`FrontendHandle::sessions`].
+    /// The members with which the frontend has a session. See [`FrontendHandle::sessions`].
     pub(crate) fn sessions(&self) -> Voters {
         self.0.sessions()
     }
@@ -161,12 +161,12 @@ impl EmbeddedFrontend {
         self.0.is_blocked(id)
     }
 
-    /// See [`FrontendHandle::note_client_key`].
+    /// Tells the frontend the TLS client key that a member has reported. See [`FrontendHandle::note_client_key`].
     pub(crate) fn note_client_key(&self, member: ReplicaId, key: &bytes::Bytes) {
         self.0.note_client_key(member, key);
     }
 
-    /// See [`FrontendHandle::reach_own_node`].
+    /// Gives the frontend its in-memory connection to this node for trials. See [`FrontendHandle::reach_own_node`].
     pub(crate) fn reach_own_node(&self, connect: OwnNode) {
         self.0.reach_own_node(connect);
     }

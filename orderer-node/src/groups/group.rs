@@ -60,20 +60,20 @@ pub struct GroupSetup {
     pub keyring: Arc<NodeKeyring>,
     /// The members' current TLS keys and addresses.
     pub members: Arc<Directory>,
-    /// Signs our votes.
+    /// The key that signs this node's consensus votes.
     pub vote_key: Arc<VoteKey>,
-    /// Signs our blocks.
+    /// The identity that signs this node's blocks.
     pub identity: Arc<SigningIdentity>,
     /// The links to the other members, and the events that arrive on them.
     pub mesh: (MeshHandle, mpsc::Receiver<MeshEvent>),
     /// The nodes to fetch missing blocks from.
     pub sources: Vec<BlockSource>,
-    /// Verifies clients' requests.
+    /// The thread pool that verifies clients' requests.
     pub verify: WorkPool,
-    /// Verifies the other members' messages. It has its own threads, which mostly sleep and so run at once however many
-    /// requests wait. A proposal queued behind requests would slow the group down as load grows.
+    /// The thread pool that verifies the other members' messages. Its threads mostly sleep, and so run at once however
+    /// many client requests wait. A proposal queued behind requests would slow the group down as load grows.
     pub hear: WorkPool,
-    /// Signs blocks.
+    /// The thread pool that signs blocks.
     pub sign: WorkPool,
     /// Whether this node verifies clients' signatures itself, or trusts the frontends to have done so.
     pub verification: Verification,
@@ -122,7 +122,8 @@ pub(crate) async fn start(
         group: Arc::clone(&group),
         sources: setup.sources,
         signer: signer.clone(),
-        // Each fetched block is signed too, and waiting for a token must not hold up the requests of clients.
+        // Each fetched block is signed too. If the key is in an HSM, use the signing pool, so that waiting for the HSM
+        // does not hold up clients' requests.
         verify: if signer.is_in_token() { sign.clone() } else { verify.clone() },
         faults: faults.clone(),
         limits: CatchUpLimits::default(),
@@ -152,7 +153,7 @@ pub(crate) async fn start(
             None => empty,
         };
         let (channels, signing, catch_up) = (channels.clone(), signing.clone(), catch_up.clone());
-        // A steady clock: overload of this node must not delay a cut by timeout.
+        // Use a steady clock: overload of this node must not delay cutting a block at the batch timeout.
         let (clock, in_force, resubmissions) = (Clock::start(), in_force.clone(), setup.left_overs.clone());
         let application = Application::new(ordering, channels, signing, catch_up, clock, in_force, resubmissions)?;
         let application = application.with_observer(observer.clone()).with_cut_times(cut_times.clone());
@@ -216,9 +217,9 @@ pub(crate) fn empty_state(group: &OrderingGroup) -> Ordering {
     }
 }
 
-/// In a group with a single member, reports each ledger that lacks blocks that the state records. The channel stays in
-/// the group, so that the blocks in the journal reach the ledger's backlog. It is stuck unless an endpoint supplies the
-/// missing blocks.
+/// In a group with a single member, reports each ledger that lacks blocks which the group's state records. The channel
+/// stays in the group, so that the blocks in the journal are queued behind the gap. It is stuck unless an endpoint
+/// supplies the missing blocks.
 fn report_short_ledgers(application: &Application) {
     for (channel, height) in application.ledgers() {
         let (id, held) = (channel.served.id(), channel.ledger.height());

@@ -82,13 +82,13 @@ impl std::fmt::Debug for Hosting {
     }
 }
 
-/// A group, with what it takes to end it.
+/// A running group, with what is needed to suspend it and to start it again.
 #[derive(Debug)]
 struct Running {
     hosted: Arc<HostedGroup>,
     origin: GroupStart,
     resubmissions: Resubmissions,
-    /// Is the group's first decision noted on the disk?
+    /// Is it recorded on the disk that the group has made a decision and that this node votes in it?
     is_noted: bool,
 }
 
@@ -129,16 +129,17 @@ impl Hosting {
         embedded.chain(self.relays.list_all()).collect()
     }
 
-    /// What sessions of frontends and readers of blocks are served by.
+    /// For each running group, the state that serves its sessions with frontends and readers of blocks.
     #[must_use]
     pub fn session_hosts(&self) -> Vec<Arc<SessionHost>> {
         self.groups().values().map(|running| Arc::clone(&running.hosted.group.sessions)).collect()
     }
 
-    /// Takes these channels of one group in, and starts the group if it does not run yet.
+    /// Adds these channels to their group, and starts the group if it does not run yet.
     ///
     /// # Errors
-    /// The group cannot be started, or a channel does not fit what it has ordered; the channels before that one are in.
+    /// The group cannot be started, or a channel does not fit what it has ordered; the channels before that one stay
+    /// attached.
     pub(crate) async fn attach(&self, joining: Joining) -> anyhow::Result<()> {
         let Joining { config, group: ordering, membership, channels, former, arrival, founders, .. } = joining;
         let (notes, group) = (self.store.notes(), ordering.id());
@@ -164,14 +165,16 @@ impl Hosting {
             }
         };
         let Some(frontend) = &hosted.frontend else {
-            // After a move, this node's resubmissions wait for the channel's next group.
+            // Record each channel's group even without a frontend, because resubmissions after a move wait until the
+            // next group is known.
             for (id, channel) in channels {
                 self.destinations.set(id, hosted.id(), Destination::new(None, channel));
             }
             return Ok(());
         };
         for (id, channel) in channels {
-            // Without clients of its own a node has no use for certificates.
+            // Let the frontend collect block certificates only if this node serves clients. Otherwise nobody needs
+            // them.
             if self.collects() {
                 frontend.add_channel(Arc::clone(&channel.served))?;
             }
@@ -193,7 +196,7 @@ impl Hosting {
         self.common.mesh_identity.current()
     }
 
-    /// Are certificates collected here?
+    /// Does this process serve clients, and therefore collect the certificates of blocks?
     pub(crate) const fn collects(&self) -> bool {
         self.common.router.is_some()
     }
@@ -203,12 +206,12 @@ impl Hosting {
         self.groups().get(&group).map(|running| Arc::clone(&running.hosted))
     }
 
-    /// See [`HostingSetup::addresses`].
+    /// The operator's overrides of node addresses. See [`HostingSetup::addresses`].
     pub(crate) fn address_overrides(&self) -> &BTreeMap<String, String> {
         &self.common.addresses
     }
 
-    /// What is dialled for an address of a channel's configuration.
+    /// The address to dial for one in a channel's configuration, after the operator's overrides.
     pub(crate) fn dialled(&self, address: String) -> String {
         self.common.addresses.get(&address).cloned().unwrap_or(address)
     }
@@ -218,7 +221,7 @@ impl Hosting {
         &self.common.dir
     }
 
-    /// Has this group ever worked here?
+    /// Does this group have a folder here, and so has been started at some time?
     pub(crate) fn has_worked(&self, group: GroupId) -> bool {
         stored_settings::is_known(&self.common.dir, group)
     }
@@ -233,18 +236,18 @@ impl Hosting {
         FileSettings { settings: self.settings(), checkpoint_interval: Some(self.common.limits.checkpoint_interval) }
     }
 
-    /// The group of a span that its channel has left. Reads files.
+    /// The group that ordered the blocks of `span` before the channel moved on. Reads files.
     pub(crate) fn former_group(&self, span: &ConsenterSpan) -> anyhow::Result<OrderingGroup> {
         stored_settings::former_group(&self.common.dir, span, self.settings())
     }
 
-    /// A channel has gone to a group without this node.
+    /// Notes that a channel has moved to a group without this node, so that this node does not resubmit its backlog.
     pub(crate) fn set_elsewhere(&self, channel: &ChannelId) {
         self.destinations.set_elsewhere(channel);
     }
 
-    /// The envelopes of a channel that moves to another group wait from now on, and no more of its blocks are collected
-    /// in its old one. Other members may still read them there.
+    /// Begins a channel's move out of `group`: its envelopes are held back, and its blocks are no longer collected
+    /// there. Other members may still read the blocks there.
     pub(crate) fn let_move(&self, group: GroupId, channel: &ChannelId) {
         self.relays.detach(channel);
         if let Some(router) = &self.common.router {
@@ -256,12 +259,12 @@ impl Hosting {
         }
     }
 
-    /// The decisions between two checkpoints of this group.
+    /// The number of decisions between two checkpoints of this group.
     pub(crate) fn checkpoint_interval(&self, hosted: &HostedGroup) -> u64 {
         limits_of(&self.common.limits, &hosted.group.sessions.group).checkpoint_interval
     }
 
-    /// Lets go of a channel: afterwards no group touches its ledger.
+    /// Removes a channel from all groups and frontends. Afterwards no group touches its ledger.
     pub(crate) async fn detach(&self, channel: &ChannelId) {
         self.relays.detach(channel);
         if let Some(router) = &self.common.router {
@@ -274,7 +277,7 @@ impl Hosting {
             if let Some(frontend) = &hosted.frontend {
                 frontend.remove_channel(channel);
             }
-            // Closing ends the pushers of a channel that is only kept in a former group.
+            // Close the channel, which ends the tasks that still push its blocks from a former group.
             if let Some(joined) = hosted.group.sessions.channels.get(channel) {
                 joined.served.enter_state(ChannelState::Closed);
             }
@@ -317,7 +320,8 @@ impl Hosting {
         } = origin.clone();
         let setup = self.setup.as_ref().context("a standalone frontend hosts no group")?;
         let (id, view, tls) = (ordering.id(), ordering.view().clone(), self.mesh_identity());
-        // A frontend of the new group resubmits what a channel's old group still orders.
+        // Even a node that serves no clients needs a frontend in a group that a channel has moved to, to resubmit what
+        // the old group still orders.
         let frontend = (self.collects() || ordering.moves() > 0)
             .then(|| embedded::Prepared::new(me, ordering.clone(), &tls, &setup.identity, &directory));
         let frontend = frontend.transpose().context("embedded frontend")?;
@@ -433,7 +437,7 @@ pub(crate) fn folders_in(groups: &Path, journals: Option<&Path>, group: GroupId)
     (dir, journal)
 }
 
-/// The limits of a group: what its members share is the same for all of them.
+/// The protocol limits for a group: the local `limits`, with the shared settings taken from the group.
 pub(crate) fn limits_of(limits: &Limits, group: &OrderingGroup) -> Limits {
     let settings = group.settings();
     let checkpoint_interval =
@@ -446,7 +450,7 @@ pub(crate) fn limits_of(limits: &Limits, group: &OrderingGroup) -> Limits {
     }
 }
 
-/// The folder of the resubmission spool, within that of a group.
+/// The subfolder of a group's folder that stores the envelopes waiting for resubmission after a move.
 pub(crate) const SPOOL_FOLDER: &str = "left-over";
 
 fn keyring(config: &ChannelConfig, ordering: &OrderingGroup) -> NodeKeyring {

@@ -1,6 +1,7 @@
 //! The ordering groups as this process sees them: those in which it votes, and those to which it only relays.
 //!
-//! [`hosting::Hosting`] owns them all. It knows nothing of a channel's role here: the registrar tells it what to attach.
+//! [`hosting::Hosting`] owns them all. It knows nothing of a channel's role here: the registrar tells it what to
+//! attach.
 
 pub(crate) mod consenter_name;
 mod destinations;

@@ -18,8 +18,8 @@ use prost::Message as _;
 
 use self::recent::{Pruned, Recent};
 
-/// The command that votes to open the channel in this span's group. None if the ledger is pruned too far. Reads files,
-/// and fewer if some digests are `known`.
+/// The command by which this node votes to open the channel in the group that orders `span`. `None` if the ledger is
+/// pruned too far. Reads files, and fewer if some envelope digests are `known`.
 pub(crate) fn opening_vote(
     id: &ChannelId,
     ledger: &Ledger,
@@ -29,8 +29,8 @@ pub(crate) fn opening_vote(
     let Tip { number, .. } = span.founded_at;
     if span.moves > 0 {
         let command = take_up_after(id, ledger, span.founded_at, span.config.consenters().len(), known);
-        // The sources of a pruned ledger keep the envelopes that the command names until the group has made later
-        // blocks.
+        // The vote can be left out: the orderers that this pruned ledger came from keep the envelopes that it must name
+        // until the group has made later blocks.
         if command.as_ref().is_err_and(|error| error.is::<Pruned>()) {
             tracing::info!(channel = %id, "this node casts no vote to open the channel: it began with a pruned ledger");
             return Ok(None);
@@ -47,7 +47,7 @@ pub(crate) fn take_up_at(id: &ChannelId, ledger: &Ledger, tip: Tip, rehearsed: &
     take_up_after(id, ledger, tip, usize::MAX, Recent::load(rehearsed))
 }
 
-/// The same for a group of so many members.
+/// The command that votes to continue a channel after block `tip`, in a group of `members` nodes.
 fn take_up_after(
     id: &ChannelId,
     ledger: &Ledger,

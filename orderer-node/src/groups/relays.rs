@@ -21,7 +21,7 @@ use replica_host::net::directory::Directory;
 use replica_host::tls::identity::TlsIdentity;
 use tokio::time::Instant;
 
-/// The running frontends. Clones share them.
+/// The frontends through which this process serves channels without a vote, one for each group. Clones share them.
 #[derive(Clone)]
 pub(crate) struct Relays(Arc<Shared>);
 
@@ -29,7 +29,7 @@ struct Shared {
     channels: Channels,
     identity: TlsIdentity,
     enrolment: SigningIdentity,
-    /// What is dialled in the place of an address of the configuration.
+    /// The operator's overrides for the node addresses in channel configurations.
     addresses: BTreeMap<String, String>,
     router: Arc<Router>,
     running: Mutex<BTreeMap<GroupId, Running>>,
@@ -42,7 +42,7 @@ struct Running {
     left_at: Instant,
 }
 
-/// A channel with its route to one group.
+/// A channel that is served without a vote, with its group and the frontend that relays to that group.
 #[derive(Clone)]
 pub(crate) struct Relayed {
     pub(crate) channel: Arc<Channel>,
@@ -84,7 +84,8 @@ impl Relays {
         Ok(Relayed { channel, group: Arc::new(group), frontend: running.frontend.clone() })
     }
 
-    /// Sends the channel's envelopes to its group as soon as that takes them, unless it has left again.
+    /// Sends the channel's envelopes to its group as soon as the group takes them, unless the channel has left that
+    /// group again.
     pub(crate) async fn route(self, Relayed { channel, group, frontend }: Relayed) {
         frontend.wait_until_taking(channel.id()).await;
         let all = self.running();

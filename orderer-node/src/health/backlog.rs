@@ -40,9 +40,11 @@ impl Backlogs {
         backlogs
     }
 
-    /// Waits a moment for the members that stay in a channel which this node has left. Returns why they still need it.
+    /// Waits briefly until the remaining members of a channel that has moved on without this node no longer need it.
+    /// Returns the reason if they still do.
     ///
-    /// The removal of a channel at a node that has stayed loses nothing: the spool keeps its files for a later join.
+    /// A node that is still a consenter need not wait: its stored backlog survives the channel's removal, for a later
+    /// join.
     pub(crate) async fn wait_until_released(&self, id: &ChannelId) -> Option<String> {
         let need_of = |hosted: &HostedGroup| {
             let (_, last) = self.moved_from(hosted).into_iter().find(|(moved, _)| moved == id)?;
@@ -58,7 +60,8 @@ impl Backlogs {
         }
     }
 
-    /// Must this group stay awake for members that have not released this node?
+    /// Must this group keep running, because members of a channel that moved on without this node may still need it to
+    /// finish the move?
     pub(crate) fn awaits_members(&self, hosted: &HostedGroup) -> bool {
         self.moved_from(hosted).into_iter().any(|(id, last)| {
             self.height_as_leaver(&id).is_some_and(|height| !hosted.awaited(&id, last, height).is_empty())
@@ -70,7 +73,8 @@ impl Backlogs {
         let (rules, departures) = (hosted.group.sessions.validator.rules(), self.hosting.departures.load());
         let moved = |(id, entry): (&ChannelId, &Entry)| {
             let stretch = rules.stretch(id).filter(|stretch| stretch.is_moved)?;
-            // The group's state may have an earlier chain of the name.
+            // Check that our chain was in this group, because the group's state may hold an earlier chain of the same
+            // name.
             let is_ours = departures.has(id, hosted.id())
                 || matches!(entry, Entry::Consenter { group, .. } if *group == hosted.id());
             is_ours.then(|| (id.clone(), stretch.tip.number))
@@ -91,7 +95,8 @@ impl Backlogs {
         has_left.then(|| moving.ledger.height())
     }
 
-    /// A stop of this node does not delay the requests of a group that has no quorum anyway.
+    /// Is this node resubmitting the channel's backlog, or helping the old group to order one? A group without a quorum
+    /// does not count, because stopping this node would not delay it.
     fn is_passing_on(&self, hosted: &HostedGroup, id: &ChannelId) -> bool {
         self.hosting.passes_on(hosted, id) || hosted.holds_backlog() && hosted.has_quorum()
     }
@@ -115,12 +120,14 @@ impl HostedGroup {
         Some(format!("its backlog may not be passed on yet: its former group needs this node {what} ({MANUAL})"))
     }
 
-    /// Requests do not tell their channel here. While the group orders other channels, those keep this node in it.
+    /// Does a group without channels still hold requests to order? Requests do not show their channel here. While the
+    /// group orders other channels, those keep this node in it anyway.
     fn holds_backlog(&self) -> bool {
         self.is_resting() && holds_requests(&self.group.replica.status.borrow())
     }
 
-    /// See [`Leaver::awaited`]. A release is final, because the other members fall asleep or stop later.
+    /// The members that may still need this node, which has left the channel, to finish the move (see
+    /// [`Leaver::awaited`]). An empty answer is remembered, because the other members suspend the group or stop later.
     fn awaited(&self, id: &ChannelId, last: u64, height: u64) -> Voters {
         let status = *self.group.replica.status.borrow();
         let released = || self.released.lock().unwrap_or_else(PoisonError::into_inner);
@@ -142,7 +149,8 @@ const PASSING_ON: &str = "its backlog is not passed on yet: this node has acknow
 
 const MANUAL: &str = "docs/consenters.md#remove-a-consenter";
 
-/// Scripts remove the channel right after the update, and a move takes a few seconds.
+/// How long a channel's removal waits for its move to finish. Scripts remove the channel right after the update, and a
+/// move takes a few seconds.
 const RELEASE_WAIT_MAX: Duration = Duration::from_secs(15);
 
 const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(100);

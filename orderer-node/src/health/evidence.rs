@@ -1,4 +1,5 @@
-//! Collects what the verdict on a channel rests on.
+//! Collects the facts about a channel, its group and its ledger from which the health check decides whether this node
+//! serves the channel.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,7 +18,7 @@ use crate::execution::joined::JoinedChannel;
 use crate::groups::embedded::EmbeddedFrontend;
 use crate::groups::hosting::HostedGroup;
 
-/// A copy of an entry, which can be examined without the lock of the table.
+/// A copy of a channel's entry in the channel table, which can be examined without holding the table's lock.
 pub(super) enum EntrySnapshot {
     Consenter { group: GroupId, channel: Arc<JoinedChannel>, takeover: Option<Awaited>, is_contradicted: bool },
     Follower(Following),
@@ -44,7 +45,8 @@ impl EntrySnapshot {
 }
 
 impl Health {
-    /// `groups` caches the evidence about each group for the next channel.
+    /// Collects the facts for one channel's health check. `groups` caches the facts about each group for its other
+    /// channels.
     pub(super) fn evidence<'a>(
         &self,
         channel: &ChannelId,
@@ -116,7 +118,8 @@ impl Health {
             && catch_up.is_some_and(|it| it.is_starved(served.id()) || it.is_refused(served.id()));
         let has_moved = channel.moved.borrow().is_some()
             || hosted.is_some_and(|hosted| !hosted.group.sessions.group.is_of(&config));
-        // Links outlast a change of keys, and any channel of the group may name the new ones.
+        // Blame this node's TLS keys only if a member is not linked. Open links outlast a change of keys, and any
+        // channel of the group may name the new ones.
         let is_cut_off = |group: &&Group| {
             !has_moved && group.members.iter().any(|member| matches!(member.presence, Presence::Away(_)))
         };
@@ -198,7 +201,8 @@ fn learn_signers(channel: &Channel, hosted: &HostedGroup, group: &Group) {
     }
 }
 
-/// What the closing of a chain waits for.
+/// Describes what keeps the group from closing the earlier chain of this channel name: its level, or the members that
+/// have not voted for it.
 fn closing_awaits(hosted: &HostedGroup, id: &ChannelId) -> String {
     let host = &hosted.group.sessions;
     let (rules, members) = (host.validator.rules(), host.view.replicas().zip(host.group.consenters()));

@@ -13,20 +13,20 @@ use crate::data_folder::store::JoinStore;
 
 #[derive(Debug)]
 pub(crate) struct FabricLogs {
-    /// The folders of the logs that were there at the start.
+    /// The folders of the write-ahead logs that Fabric's orderer had left when this node started.
     pub(super) folders: BTreeMap<ChannelId, PathBuf>,
     pub(super) table: ChannelView,
     pub(super) store: Arc<JoinStore>,
 }
 
 impl FabricLogs {
-    /// The channels of which this node knows only the log, with what to tell the operator. The folders are checked at
-    /// each call, so that a log can be moved away without a restart. Joined channels cost no read, because a status
-    /// must not wait for the disk of the journals.
+    /// The channels for which this node has only a write-ahead log of Fabric's orderer, each with a message for the
+    /// operator. The folders are checked at each call, so that a log can be moved away without a restart. Joined
+    /// channels cost no read, because a status must not wait for the disk of the journals.
     pub(crate) fn without_chain(&self) -> BTreeMap<ChannelId, String> {
         let mut logs = self.folders.clone();
         logs.retain(|id, _| !self.table.entries().contains_key(id));
-        // A mark that cannot be read counts as no mark.
+        // A takeover mark that cannot be read counts as no mark.
         logs.retain(|id, _| {
             takeover::knows_only_the_log(self.store.marked(id).ok().flatten(), self.store.notes().is_removed(id))
         });

@@ -27,9 +27,9 @@ use crate::life_lock::{LifeLock, Work};
 /// What is wrong with this node on one channel.
 #[derive(Debug, Default)]
 struct Findings {
-    /// Why it cannot do its work. These make it unready.
+    /// Why this node cannot do its work for the channel. These make the node unready.
     failures: Vec<String>,
-    /// What its operator should correct, although it does its work.
+    /// What the operator should correct, although the node works for the channel.
     warnings: Vec<String>,
 }
 
@@ -41,7 +41,8 @@ impl Findings {
 }
 
 impl OurKeys {
-    /// What would keep this node from its work for a channel, and what its operator should correct all the same.
+    /// Checks this node's signing identity against a configuration. Returns the failures that would keep it from
+    /// ordering, and the warnings.
     pub(crate) fn findings(&self, config: &ChannelConfig, is_member: bool) -> (Vec<String>, Vec<String>) {
         let (duty, mut findings) = (if is_member { Duty::Order } else { Duty::Follow }, Findings::default());
         if let Some(rejection) = self.rejection(config, duty) {
@@ -54,7 +55,8 @@ impl OurKeys {
         rejection(&self.identity.current(), config, duty)
     }
 
-    /// Refuses a renewed identity that a channel accepts less than the old one.
+    /// Refuses a renewed identity that the channel would reject, if it accepts the old one or rejects it for a lesser
+    /// reason.
     pub(crate) fn check_renewal(
         &self,
         old: &SigningIdentity,
@@ -99,7 +101,7 @@ impl Fitness {
         }
     }
 
-    /// What its operator should correct, although this node does its work for the channel. May read files.
+    /// The flaws of this node's identity and keys that do not stop its work for the channel. May read files.
     pub(crate) fn warnings(&self, id: &ChannelId) -> Vec<String> {
         let entries = self.table.entries();
         match entries.get(id) {
@@ -122,20 +124,21 @@ impl Fitness {
         rejection.iter().map(ToString::to_string).collect()
     }
 
-    /// Why the block signatures of this node do not count, where that has been found.
+    /// Explains why the channel does not count this node's block signatures. Gives a general text if the cause is not
+    /// found.
     pub(crate) fn identity_fault(&self, config: &ChannelConfig) -> String {
         let rejection = self.keys.rejection(config, Duty::Order);
         rejection
             .map_or_else(|| "the channel does not accept the identity of this node".to_owned(), |it| it.to_string())
     }
 
-    /// Why the others refuse the links of this node, if it is for its TLS keys.
+    /// Describes the mismatch of TLS keys for which the other members refuse this node's links, if there is one.
     pub(crate) fn link_fault(&self, us: &Consenter) -> Option<String> {
         self.renewals.tls_keys.load().mismatch(us)
     }
 
-    /// The channels that this node follows while their consenters may count on it, or give it no more blocks, with the
-    /// remedy.
+    /// The followed channels that need the operator, each with cause and remedy: the channel may count on this node as
+    /// a consenter, or its orderers give this node no more blocks.
     pub(crate) fn omissions_as_follower(&self) -> Vec<(ChannelId, String)> {
         let omission = |(id, entry): (&ChannelId, &Entry)| {
             let Entry::Follower { following, .. } = entry else { return None };
@@ -159,7 +162,8 @@ impl Fitness {
         self.table.entries().iter().filter_map(omission).collect()
     }
 
-    /// Notes whether this node has sent the inquiry itself, to the address of a consenter.
+    /// Checks whether an incoming inquiry is the probe that this node has sent to a consenter's address, which shows
+    /// that the address leads here.
     pub(crate) fn on_inquiry(&self, inquiry: &Inquiry) {
         if let Some(Entry::Follower { following, .. }) = self.table.entries().get(&inquiry.channel) {
             following.intended.load().iter().for_each(|intended| intended.on_inquiry(inquiry));
@@ -175,24 +179,27 @@ impl Fitness {
         (!failures.is_empty()).then(|| failures.join("; "))
     }
 
-    /// A follower's identity is a failure only if the orderers have refused it since the join. A node that was removed
-    /// from one channel later may still order others.
+    /// What is wrong with the identity and keys of a follower. A rejected identity is a failure only if the orderers
+    /// have refused it ever since the join, because a node that was later removed from one channel may still order
+    /// others.
     fn follower_findings(&self, following: &Following) -> Findings {
         let (config, mut findings) = (Arc::clone(&following.progress.config.borrow()), Findings::default());
-        // Were it ready as a follower, a rolling deployment would go on and take the other consenters out too.
+        // A consenter that was started with the wrong keys must not look ready as a follower, or a rolling deployment
+        // would go on and take the other consenters out too.
         if let Some(group) = following.group_under_other_keys.as_ref().filter(|group| group.is_of(&config)) {
             findings.add(following.relayed.is_none(), lost_membership(group));
         }
         let is_forbidden = following.progress.is_forbidden.load(Ordering::Relaxed);
         let never_worked = is_forbidden && following.ledger.height().saturating_sub(1) <= following.join_number;
-        // A standalone frontend has its blocks pushed. So no refusal shows a bad identity until the identity is needed,
-        // and the verdict never shows it.
+        // Always warn of a standalone frontend's bad identity. Its blocks are pushed to it, so no refusal would reveal
+        // the flaw until the identity is needed, and its serving state never does.
         let is_frontend = !self.keys.may_vote && following.relayed.is_some();
         let of_updates = || is_frontend.then(|| self.keys.rejection(&config, Duty::Update)).flatten();
         match self.keys.rejection(&config, Duty::Follow).or_else(of_updates) {
             Some(rejection) if is_frontend => findings.add(false, rejection),
             Some(rejection) if is_forbidden || !rejection.is_stranger() => findings.add(never_worked, rejection),
-            // The configuration that took the right away is not sent to this node.
+            // The orderers refuse an identity that our configuration accepts. They do not send this node the
+            // configuration that took its right away.
             None if is_forbidden => findings.add(false, LOCKED_OUT),
             _ => {}
         }
@@ -217,8 +224,8 @@ const CUT_OFF: &str = "none of the channel's orderers answers, so its newest blo
                        channel here. Otherwise start them, or check their addresses, the firewall and the clock of this \
                        machine";
 
-/// The text also covers a node that was removed while it was down. If the orderers refuse such a node, it never learns
-/// of its removal.
+/// The message for a node whose data folder is a consenter's, but whose keys are not. It also covers a node that was
+/// removed while it was down: if the orderers refuse it, it never learns of its removal.
 fn lost_membership(group: &OrderingGroup) -> String {
     format!(
         "the data folder is that of a consenter in group {}, but this node's keys are no consenter's, so it only \
@@ -229,8 +236,8 @@ fn lost_membership(group: &OrderingGroup) -> String {
     )
 }
 
-/// Does the finding fail only `/readyz?all`, and not the verdict? A verdict shows no guess, and the verdict on a relayed
-/// channel is about its clients.
+/// Should the suspicion that this follower is meant to be a consenter fail only `/readyz?all`, and not the channel's
+/// serving state? That state shows no guesses, and for a relayed channel it is only about serving clients.
 fn is_omission(intended: &IntendedConsenter, following: &Following) -> bool {
     intended.may_be_this_node() && (!intended.is_certain() || following.relayed.is_some())
 }
@@ -251,7 +258,7 @@ pub(crate) async fn watch_consenter(keys: OurKeys, channel: Arc<JoinedChannel>) 
         logged = rejection;
         tokio::select! {
             changed = sequences.changed() => if changed.is_err() { return },
-            // `keys` keeps the sender alive.
+            // The wait cannot fail, because `keys` owns the sender.
             _ = renewals.changed() => {}
         }
     }
@@ -279,7 +286,8 @@ pub(crate) async fn watch_follower(weak: Weak<Fitness>, following: Following) {
                 following.intended.store(Some(Arc::clone(&intended)));
                 let found = weak.upgrade().map(|it| (it.hosting.dialled(intended.address()), Arc::clone(&it.life)));
                 if let Some((address, life)) = found {
-                    // Until the step that has begun this task ends, this node would not know its own probe.
+                    // Wait until the step that started this task has put the channel into the channel table. Before
+                    // that, this node would not recognise its own probe.
                     drop(life.hold(Work::Node("looking for the consenter that it is meant to be")).await);
                     keys.find_holder(&intended, &address, config.channel_id()).await;
                 }
@@ -288,7 +296,7 @@ pub(crate) async fn watch_follower(weak: Weak<Fitness>, following: Following) {
         };
         tokio::select! {
             () = looking => {}
-            // `following` keeps the sender alive.
+            // The wait cannot fail, because `following` owns the sender.
             _ = configs.changed() => {}
         }
     }

@@ -1,4 +1,5 @@
-//! Logs what the guard ([`channel_life::guard`]) finds in the channels that this node orders.
+//! Logs the warnings that the configuration checks ([`channel_life::guard`]) give for the channels that this node
+//! orders.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +11,8 @@ use crate::channel_table::guard_findings::FindingsCache;
 use crate::tasks::spawn_blocking;
 use crate::warning::Warning;
 
-/// Logs what the guard finds now. The future logs what is new under later configurations and signers.
+/// Logs the present warnings about a channel's configuration. The returned future logs new ones as the configuration or
+/// the signers change.
 pub(crate) fn log_findings(cache: Arc<FindingsCache>) -> impl Future<Output = ()> {
     let mut log = Log { cache, logged: Vec::new() };
     log.log_new();
@@ -20,7 +22,8 @@ pub(crate) fn log_findings(cache: Arc<FindingsCache>) -> impl Future<Output = ()
             if let Ok(Err(_)) = tokio::time::timeout(pause, sequences.changed()).await {
                 return;
             }
-            // A faulty member can change its identity without end.
+            // Check less often after each new warning, because a faulty member could flood the log by changing its
+            // identity without end.
             if log.log_new() {
                 pause = (2 * pause).min(PAUSE_MAX);
             }

@@ -6,8 +6,9 @@ use frontend_shim::channels::ChannelState;
 use super::evidence::EntrySnapshot;
 use crate::channel_table::info::ChannelStatus;
 
-/// A verdict in Fabric's words. Scripts expect `active` of a channel that is new or just taken over and waits for the
-/// other consenters, and of a follower that has its join block.
+/// Translates a channel's serving state into the status of Fabric's participation API. Scripts expect `active` for a
+/// channel that is new or just taken over and waits for the other consenters, and for a follower that has its join
+/// block.
 pub(super) fn status(judge: &Judge, evidence: &Evidence<'_>, snapshot: &EntrySnapshot) -> ChannelStatus {
     let is_new = !judge.has_served()
         && matches!(&evidence.role, Role::Consenter(it) if it.heights.stored == 1 && it.heights.cut <= 1)
@@ -17,7 +18,8 @@ pub(super) fn status(judge: &Judge, evidence: &Evidence<'_>, snapshot: &EntrySna
     let follows = matches!(&evidence.role, Role::Follower(it) if !it.is_member && !it.is_onboarding);
     match judge.verdict() {
         Verdict::Serving | Verdict::Following => ChannelStatus::Active,
-        // Between the update that names its new key and its restart, a node follows with the old one.
+        // A follower with the wrong identity still counts as active: between the update that names its new key and its
+        // restart, a node follows with the old one.
         Verdict::Stuck(obstacle) if follows && obstacle.reason == Reason::Identity => ChannelStatus::Active,
         Verdict::Stuck(_) => ChannelStatus::Failed,
         Verdict::Waiting(obstacle) if obstacle.reason == Reason::Removing => ChannelStatus::Inactive,

@@ -1,4 +1,4 @@
-//! The history behind the verdict on each channel.
+//! Keeps, between health checks, the history from which each channel's serving state is decided.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
@@ -10,8 +10,8 @@ use channel_life::serving::{Judge, Verdict};
 use fabric_proto::ChannelId;
 use mod_smart::GroupId;
 
-/// One [`Judge`] for each channel. The lock is held from collecting the evidence until the verdict is in force, so that
-/// no verdict replaces a newer one.
+/// One [`Judge`] for each channel, which decides whether this node serves the channel. The lock is held from collecting
+/// the facts until the result is in force, so that an older result never replaces a newer one.
 #[derive(Debug)]
 pub(crate) struct Judges {
     pub(super) epoch: Instant,
@@ -24,13 +24,13 @@ impl Judges {
         Self { epoch: Instant::now(), by_channel: Mutex::default(), samples: Samples::default() }
     }
 
-    /// Notes the channels that the node has at its start.
+    /// Registers the channels that were already joined when the node started.
     pub(crate) fn resume(&self, channels: Vec<ChannelId>) {
         let now = self.epoch.elapsed();
         self.lock().extend(channels.into_iter().map(|id| (id, Judge::resumed(now))));
     }
 
-    /// A channel that is joined again starts with no history.
+    /// Drops a channel's health history, so that it starts afresh if it is joined again.
     pub(crate) fn forget(&self, id: &ChannelId) {
         self.lock().remove(id);
     }
@@ -44,7 +44,8 @@ impl Judges {
     }
 }
 
-/// The latest samples of each channel in each group.
+/// For each channel in each group, the block numbers and header hashes that this node last sampled. Members compare
+/// them to detect a fork.
 #[derive(Debug, Default)]
 pub(super) struct Samples(pub(super) ArcSwap<BTreeMap<(GroupId, ChannelId), Taken>>);
 
@@ -55,7 +56,8 @@ pub(super) struct Taken {
 }
 
 impl Samples {
-    /// None if the samples were taken from an earlier ledger of the same name.
+    /// The sampled block hashes of a channel. `None` if there are none yet, or they come from an earlier ledger of the
+    /// same name.
     pub(super) fn of(&self, group: GroupId, id: &ChannelId, ledger: &Arc<Ledger>) -> Option<Vec<Tip>> {
         let all = self.0.load();
         let taken = all.get(&(group, id.clone())).filter(|it| it.from.as_ptr() == Arc::as_ptr(ledger))?;

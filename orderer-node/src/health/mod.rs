@@ -1,7 +1,8 @@
 //! Finds out whether this process can do its work for each channel, and what its operator should correct.
 //!
-//! [`Health`] reads the channel table and the running groups, and changes neither. Its verdicts decide whether clients
-//! are served, and they are what the status and the operations endpoint show.
+//! [`Health`] reads the channel table and the running groups, and changes neither. Its verdict on each channel, such as
+//! serving, waiting or stuck, decides whether clients are served, and is what the status and the operations endpoint
+//! show.
 
 pub(crate) mod backlog;
 mod evidence;
@@ -50,7 +51,7 @@ pub(crate) struct HealthSetup {
     pub(crate) fabric_logs: BTreeMap<ChannelId, PathBuf>,
 }
 
-/// The verdicts on all channels, and the checks that they rest on.
+/// Decides whether this process serves each of its channels, and collects warnings for the operator.
 #[derive(Debug)]
 pub(crate) struct Health {
     pub(crate) table: ChannelView,
@@ -107,7 +108,8 @@ impl Health {
         warnings
     }
 
-    /// The work for which all joins, removals and moves have had to wait too long.
+    /// A warning if one operation has held the lock on changes for too long, so that all joins, removals and moves
+    /// wait.
     pub(crate) fn hold_up(&self) -> Option<String> {
         self.life.hold_up()
     }

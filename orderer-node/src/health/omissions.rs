@@ -1,7 +1,7 @@
-//! Finds what an operator has still to do, and no verdict shows.
+//! Finds omissions: tasks that an operator has still to do, although the channel is served.
 //!
 //! The channel goes on meanwhile, but its group tolerates one fault less, or this node's copy ages. So `/readyz?all`
-//! fails until it is done.
+//! fails until the task is done.
 
 use std::collections::BTreeMap;
 
@@ -37,7 +37,7 @@ impl Omission {
 }
 
 impl Health {
-    /// The gravest omission of each channel that has one.
+    /// For each channel, the most serious task that the operator has still to do, if any.
     pub(crate) fn omissions(&self, counters: &Counters) -> BTreeMap<ChannelId, Omission> {
         let rejoining =
             self.table.expected_rejoins().into_iter().filter_map(|(group, id)| match self.hosting.standing(group) {
@@ -64,12 +64,12 @@ impl Health {
         let faults = unsent.chain(self.hosting.failed_starts()).chain(hosted).chain(refused).chain(distrusted);
         let flawed = self.hosting.list().into_iter().flat_map(|hosted| hosted.flawed_journal());
         let others = faults.chain(self.fitness.omissions_as_follower()).map(|(id, text)| (id, Omission::Other(text)));
-        // The last omission of a channel counts. Those that `/ok-to-stop` goes by must come last.
+        // The map keeps the last entry for each channel, so the omissions that `/ok-to-stop` depends on must come last.
         others.chain(rejoining).chain(flawed).collect()
     }
 
-    /// The omissions that keep a channel's peers away for certain. Expiry is left out: no rolling restart spreads it,
-    /// and a wrong clock here would take the node from its clients.
+    /// The channels whose peers are certain to refuse this node's TLS certificate, each with the reason. Expiry is left
+    /// out: no rolling restart spreads it, and a wrong clock here would take the node from its clients.
     pub(crate) fn refusals_by_peers(&self) -> BTreeMap<ChannelId, String> {
         let mut refusals = BTreeMap::new();
         if let Some(why) = self.renewals.lack_of_server_usage() {
@@ -91,7 +91,8 @@ impl Health {
         refusals
     }
 
-    /// The channels whose peers get blocks only here, with the remedy. That may be meant, so it is no omission.
+    /// The channels whose peers can get blocks only from this node, with the remedy. That may be intended, so it does
+    /// not fail readiness.
     pub(crate) fn sole_endpoints(&self) -> BTreeMap<ChannelId, String> {
         let mut channels = BTreeMap::new();
         for hosted in self.hosting.list().into_iter().filter(|_| self.hosting.collects()) {
@@ -108,7 +109,8 @@ impl Health {
         channels
     }
 
-    /// Warns of members that are linked and do no work for a channel that is open here. Only their own status says why.
+    /// Warns of linked members that sign no blocks of a channel that is open here, or have other blocks. Only their own
+    /// status says why.
     pub(crate) fn idle_consenters(&self) -> Vec<Warning> {
         let mut warnings = Vec::new();
         for hosted in self.hosting.list() {
@@ -135,7 +137,8 @@ impl Health {
         warnings
     }
 
-    /// Warns of endpoints at this consenter's address, if it serves no clients. A proxy there may take them elsewhere.
+    /// Warns if a channel lists this node's address as an endpoint although the node serves no clients. It is only a
+    /// warning, because a proxy at that address may send clients elsewhere.
     pub(crate) fn unserved_endpoints(&self) -> Vec<Warning> {
         let mut warnings = Vec::new();
         for hosted in self.hosting.list().into_iter().filter(|_| !self.hosting.collects()) {
@@ -192,8 +195,8 @@ impl HostedGroup {
             .collect()
     }
 
-    /// Does the group order this channel, and a correct member have it? One that was removed everywhere stays open in
-    /// the group's state.
+    /// Does the group order this channel, and does at least one correct member report having it? The group's state
+    /// alone does not tell, because a channel that was removed everywhere stays open in it.
     pub(super) fn orders_for_others(&self, id: &ChannelId) -> bool {
         let host = &self.group.sessions;
         let keepers = || {
@@ -205,7 +208,8 @@ impl HostedGroup {
     }
 }
 
-/// On type BFT peers go by the certificate that the channel names, however valid the one in the node's files is.
+/// On type BFT, explains why this node's block signatures do not count, if the channel rejects the certificate that it
+/// lists for this node. Peers go by that certificate, however valid the one in the node's files is.
 fn void_signatures(config: &ChannelConfig, signers: &Signers, us: &Consenter) -> Option<String> {
     us.identity.as_ref()?;
     let why = guard::signature_counts(config, signers, us).err()?;

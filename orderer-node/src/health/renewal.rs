@@ -1,7 +1,8 @@
 //! Takes renewed certificates and TLS keys from their files while the process runs
 //! (docs/consenters.md#renew-a-certificate).
 //!
-//! Nobody chooses the moment, so what could cut this process off from a channel is held back, with a warning.
+//! The files may change at any moment, so a certificate that could cut this process off from a channel is held back,
+//! with a warning.
 
 mod authorities;
 mod refusals;
@@ -29,12 +30,12 @@ use crate::error_text::describe;
 use crate::groups::hosting::Hosting;
 use crate::tasks::spawn_blocking;
 
-/// A certificate whose end matters.
+/// A certificate whose expiry is monitored.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct WatchedCertificate {
     /// What the certificate is for: `signing`, `tls`, `cluster`, `operations`, `admin`.
     pub name: String,
-    /// When it ends, in seconds since 1970.
+    /// When the certificate expires, in seconds since 1970.
     pub not_after_unix_s: i64,
 }
 
@@ -52,9 +53,9 @@ impl WatchedCertificate {
 /// What a certificate is for.
 #[derive(Clone, Debug)]
 pub(crate) enum Credential {
-    /// Signs blocks and requests.
+    /// The enrolment certificate, whose key signs blocks and requests.
     Enrolment(LocalMsp),
-    /// Is shown in handshakes.
+    /// A TLS certificate, with the parties that see it in handshakes.
     Tls(Audience, TlsIdentity),
 }
 
@@ -67,7 +68,7 @@ pub(crate) enum Audience {
     Clients,
     /// Applications, peers and other nodes, on one listener.
     Everybody,
-    /// Nodes that connect to this one. Its key stands for this node on channels of type etcdraft.
+    /// Nodes that connect to this one. On channels of type etcdraft, this certificate's key identifies this node.
     Members,
     /// Nodes that this one connects to.
     Dialled,
@@ -83,7 +84,7 @@ pub(crate) struct Renewals {
     keys: OurKeys,
     /// The TLS keys in use towards other nodes.
     pub(super) tls_keys: ArcSwap<TlsKeys>,
-    /// Locked while files are read.
+    /// The credentials whose files are polled. The lock is held while the files are read.
     watched: Mutex<Vec<Watched>>,
     found: Mutex<Found>,
     /// The TLS identity of the first listener for peers, with its audience.
@@ -92,11 +93,11 @@ pub(crate) struct Renewals {
     shown_on_tcp: OnceLock<Vec<TlsIdentity>>,
 }
 
-/// The result of the last check of the files.
+/// The result of the last check of the certificate files.
 #[derive(Clone, Debug, Default)]
 struct Found {
     in_use: Vec<WatchedCertificate>,
-    /// When the first channel ceases to vouch for the certificate that peers see.
+    /// The earliest time, over all channels, at which an authority of the TLS certificate that peers see expires.
     authority_end: Option<i64>,
     held_back: Vec<String>,
 }
@@ -104,10 +105,10 @@ struct Found {
 #[derive(Debug)]
 struct Watched {
     credential: Credential,
-    /// The stamps of the credential's files when they were last read.
+    /// The inode, length and change time of each of the credential's files when they were last read.
     stamps: Vec<Option<Stamp>>,
     read_at: Instant,
-    /// What the files held, unless that is in use.
+    /// The renewed certificate that is not in use yet, or why its files could not be read.
     waiting: Option<Result<Renewed, String>>,
 }
 
@@ -121,16 +122,17 @@ struct Renewed {
     tls: Option<(TlsIdentity, Option<Arc<SigningKey>>)>,
 }
 
-/// What a node answers when it is told to read its certificates.
+/// A node's answer to `orderer renew`: the certificates that it uses, and its channels.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct InUse {
-    /// Why files are not in use, or no channel should name what is.
+    /// Why a certificate in the files is not in use, or why the one in use should not be put into a channel's
+    /// configuration.
     pub(crate) held_back: Vec<String>,
-    /// The three certificates that a channel names for a consenter, in PEM.
+    /// The enrolment certificate in PEM. With the two TLS certificates, it is what a channel lists for a consenter.
     pub(crate) identity: String,
     pub(crate) client_tls: String,
     pub(crate) server_tls: String,
-    /// The channels that it has joined, each with its consenter id there unless it is not known to have one.
+    /// The joined channels, each with this node's consenter id there, if it is known to have one.
     pub(crate) channels: Vec<(String, Option<u32>)>,
     /// The channels that may count on the node as a consenter.
     #[serde(default)]
@@ -166,12 +168,14 @@ impl Renewals {
         lock(&self.watched).push(Watched { credential, stamps: Vec::new(), read_at: Instant::now(), waiting: None });
     }
 
-    /// Notes what the listeners of a standalone frontend show, if all have TLS on TCP. Otherwise peers may use another.
+    /// Records the TLS identities of a standalone frontend's listeners. Call it only if all use TLS over TCP, because
+    /// peers could otherwise use another listener.
     pub(crate) fn note_listeners(&self, shown: Vec<TlsIdentity>) {
         self.shown_on_tcp.get_or_init(|| shown);
     }
 
-    /// These certificates as they are after their renewals, and the authority on which peers accept this process.
+    /// The expiry of these certificates after any renewals, followed by that of the TLS authority through which peers
+    /// trust this process.
     pub(crate) fn renewed(&self, certificates: &[WatchedCertificate]) -> Vec<WatchedCertificate> {
         let found = lock(&self.found);
         let now = |first: &WatchedCertificate| {
@@ -182,7 +186,7 @@ impl Renewals {
         certificates.iter().map(now).chain(found.authority_end.map(authority)).collect()
     }
 
-    /// Reads all certificates at once. Blocks the thread.
+    /// Reads and applies all certificate files without waiting for the next poll. Blocks the thread.
     pub(crate) fn renew_now(&self) -> anyhow::Result<InUse> {
         lock(&self.watched).iter_mut().for_each(|watched| watched.stamps.clear());
         self.renew();
@@ -197,7 +201,7 @@ impl Renewals {
         };
         let expected =
             self.table.entries().iter().filter(|(_, it)| it.is_expected()).map(|(id, _)| id.to_string()).collect();
-        // No channel should come to name a certificate that peers refuse.
+        // Report a TLS certificate that peers refuse, so that `orderer renew` writes no update that names it.
         let distrust = |id: &ChannelId| {
             let (config, us) = (self.table.ordered(id)?.newest_config(), consenter_id(id)?);
             let why = self.distrust_of_peers(&config, config.consenters().iter().find(|it| it.id == us)?)?;
@@ -222,17 +226,17 @@ impl Renewals {
         lock(&self.found).held_back.clone()
     }
 
-    /// Reads files.
+    /// Reads the certificate files that have changed, and puts each renewed certificate into use if that is safe.
     fn renew(&self) {
         let (mut all, mut found) = (lock(&self.watched), Found::default());
         for Watched { credential, stamps, read_at, waiting } in all.iter_mut() {
             let now: Vec<_> = credential.files().iter().map(|file| stamp(file)).collect();
-            // A failure to read may pass while the files stay as they are.
+            // Also retry unchanged files that could not be read, because the failure may be temporary.
             if *stamps != now || matches!(waiting, Some(Err(_))) && read_at.elapsed() >= READ_AGAIN_AFTER {
                 *read_at = Instant::now();
                 (*stamps, *waiting) = (now, credential.read().map_err(|error| describe(&error)).transpose());
             }
-            // Channels change and clocks advance, so what waits is judged each time.
+            // Check a held-back certificate again at every poll, because channels change and clocks advance.
             let taken = waiting.as_ref().map(|read| self.take(credential, read.as_ref().map_err(Clone::clone)?));
             match taken {
                 Some(Err(why)) => {
@@ -342,7 +346,8 @@ impl Credential {
     }
 }
 
-/// Of the files in `signcerts`, only the first by name counts.
+/// Fails if `signcerts` holds a newer certificate than the one that is used. Only the first file by name is used, so an
+/// old file can hide a renewal.
 fn check_newest(counted: &Certificate, files: &[PathBuf]) -> anyhow::Result<()> {
     for file in files.iter().filter(|file| file.parent().is_some_and(|folder| folder.ends_with("signcerts"))) {
         let mut found =
@@ -362,7 +367,7 @@ pub(crate) async fn watch(weak: Weak<Renewals>) {
     }
 }
 
-/// The certificate, and what follows it in its file.
+/// The certificate chain of a TLS identity, as in its file: the certificate first.
 fn file_of(identity: &TlsIdentity) -> Vec<Certificate> {
     identity.current().chain().iter().map_while(|der| Certificate::from_der(der).ok()).collect()
 }
@@ -377,5 +382,6 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 const LOOK_INTERVAL: Duration = Duration::from_secs(2);
 
-/// The pause between two readings of the files. Each reading may log what it passes over.
+/// The pause before unchanged certificate files are read again after a failure. It is long, because each reading may
+/// log what it skips.
 const READ_AGAIN_AFTER: Duration = Duration::from_secs(60);

@@ -1,4 +1,5 @@
-//! Tells the other members and the standalone frontends which work this node can do.
+//! Reports to the other members and to standalone frontends whether this node votes, and which channels it signs and
+//! serves.
 
 use std::collections::BTreeSet;
 
@@ -25,9 +26,11 @@ impl Health {
             .iter()
             .filter_map(|(id, channel)| Some((id.clone(), self.judges.samples.of(hosted.id(), id, &channel.ledger)?)));
         let away = hosted.presences().into_iter().filter(|(_, presence)| matches!(presence, Presence::Away(_)));
-        // On an idle channel no verdict shows it, and the others would count on this node.
+        // While a disk hangs, report all channels as unserved. An idle channel would still look healthy, and the others
+        // would count on this node.
         let hangs = hung_disk().is_some();
-        // The last verdict may be from before the move. A consenter that leaves must not take it for one of the next group.
+        // Report a moving channel as unserved. Its last health check may be from before the move, and a consenter that
+        // leaves must not conclude from it that the next group serves.
         let is_moving = |id: &ChannelId| self.table.ordered(id).is_some_and(|channel| channel.moved.borrow().is_some());
         let is_unserved = |id: &ChannelId| hangs || is_moving(id) || self.judges.last_verdict(id) != Verdict::Serving;
         host.keyring.reports().set_own(MemberReport {
@@ -59,7 +62,8 @@ impl Round<'_> {
     }
 }
 
-/// No verdict tells whether a disk or a spool is so full that the requests of frontends are dropped.
+/// The channels for which frontends should not count on this node. This includes those whose requests are dropped
+/// because the disk or the stored backlog is full, which the serving state does not show.
 fn unserved_for_frontends(host: &SessionHost, judge_warns: impl Fn(&ChannelId) -> bool) -> BTreeSet<ChannelId> {
     let joined = host.channels.list();
     let (drops_requests, departures) = (!host.has_disk_space(), host.departures.load());

@@ -14,7 +14,8 @@ use crate::channel_table::entry::Entry;
 use crate::error_text::describe;
 use crate::tasks::spawn_blocking;
 
-/// Runs for as long as the `Health` exists. The bar stays, also across restarts, until all channels work.
+/// Keeps the ban on earlier releases in `release.toml` up to date, for as long as the `Health` exists. Once set, the
+/// ban stays, also across restarts, until all channels work.
 pub(crate) async fn guard_rollback(weak: Weak<Health>, data_dir: PathBuf) {
     let (mut is_barred_on_disk, mut has_warned) = (None, false);
     loop {
@@ -43,7 +44,8 @@ impl Health {
         let verdicts: Vec<_> = self.table.joined().into_iter().map(|id| (self.judges.last_verdict(&id), id)).collect();
         let has_lost_journals = |(verdict, id): &(Verdict, ChannelId)| match verdict.reason() {
             Some(Reason::JournalsLost) => true,
-            // The members that are away may have lost theirs too.
+            // Without a quorum, this node's own lost journal is enough, because the absent members may have lost theirs
+            // too.
             Some(Reason::NoQuorum | Reason::TooFewVote) => self.lacks_journal_of(id),
             _ => false,
         };

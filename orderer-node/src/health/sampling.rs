@@ -1,4 +1,5 @@
-//! Takes the [samples](channel_life::forks) of this node's chains. That may read files, so no verdict waits for it.
+//! Takes the [samples](channel_life::forks) of block hashes that members compare to detect a fork. That may read files,
+//! so it runs apart from the health checks.
 
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
@@ -17,7 +18,8 @@ use crate::groups::hosting::HostedGroup;
 use crate::health::serving::IDLE_SHARE;
 use crate::tasks::spawn_blocking;
 
-/// A ledger as a chain. It reads headers only, so a faulty member gains little by asking for old blocks.
+/// Gives fork detection access to a ledger. It reads headers only, so a faulty member gains little by asking for old
+/// blocks.
 pub(crate) struct Headers<'a>(pub &'a Ledger);
 
 impl Chain for Headers<'_> {
@@ -25,14 +27,15 @@ impl Chain for Headers<'_> {
         self.0.tip()
     }
 
-    /// No checksum is read, so the next block must confirm the hash. Otherwise a damaged header would pass for a fork.
+    /// The header hash of an earlier block, if the next block confirms it. Headers are read without their checksum, so
+    /// a damaged one would otherwise pass for a fork.
     fn earlier_hash(&self, number: u64) -> Option<[u8; 32]> {
         let [next, own] = self.0.links(number + 1, 2).ok()?.try_into().ok()?;
         Some(header_hash(number, &own.previous_hash, &own.data_hash)).filter(|hash| *hash == next.previous_hash)
     }
 }
 
-/// Takes the samples periodically, for as long as the `Health` exists.
+/// Periodically samples the block hashes of all ledgers for fork detection, for as long as the `Health` exists.
 pub(crate) async fn sample_chains(weak: Weak<Health>) {
     while let Some(health) = weak.upgrade() {
         let began = Instant::now();
@@ -42,12 +45,13 @@ pub(crate) async fn sample_chains(weak: Weak<Health>) {
         let (Ok(taken), Some(health)) = (taking.await, weak.upgrade()) else { return };
         health.judges.samples.0.store(Arc::new(taken));
         drop(health);
-        // A faulty member can ask for old headers of every channel, again and again.
+        // Pause in proportion to the work done, because a faulty member can ask for old headers of every channel again
+        // and again.
         tokio::time::sleep((began.elapsed() * IDLE_SHARE).clamp(PAUSE_MIN, PAUSE_MAX)).await;
     }
 }
 
-/// One ledger, with the samples that this node and the other members have reported.
+/// One ledger to sample, with the block hashes that this node and the other members have last reported for it.
 struct Job {
     key: (GroupId, ChannelId),
     ledger: Weak<Ledger>,

@@ -1,4 +1,5 @@
-//! Computes the verdict on every channel ([`channel_life::serving`]), and puts the verdicts in force.
+//! Decides for every channel whether this node serves it ([`channel_life::serving`]), and applies that verdict to its
+//! clients.
 //!
 //! A task does that several times a second, for Broadcast and Deliver. Whoever asks for a report gets a new verdict.
 //! Neither waits for a disk, so a disk that hangs is noticed too.
@@ -17,22 +18,22 @@ use crate::channel_table::following::Following;
 use crate::channel_table::info::ChannelInfo;
 use crate::health::evidence::EntrySnapshot;
 
-/// What this node does for one channel at this moment.
+/// Whether this node serves one channel at this moment, and what it has noticed about the channel's peers.
 #[derive(Clone, Debug)]
 pub(crate) struct Service {
     pub(crate) info: ChannelInfo,
     pub(crate) verdict: Verdict,
-    /// See [`Judge::is_returning`].
+    /// Is the node still on its way back into the channel after its start? See [`Judge::is_returning`].
     pub(crate) is_returning: bool,
-    /// See [`Judge::need`].
+    /// Why the channel would not go on without this node. See [`Judge::need`].
     pub(crate) need: Option<Need>,
-    /// See [`Judge::peer_ahead`].
+    /// A peer that claims blocks which the consenters lack. See [`Judge::peer_ahead`].
     pub(crate) peer_ahead: Option<PeerAhead>,
-    /// See [`Judge::peers_behind`].
+    /// The peers that ask for blocks which are pruned here. See [`Judge::peers_behind`].
     pub(crate) peers_behind: Vec<PeerBehind>,
 }
 
-/// One pass over some channels. It collects the evidence about each of their groups only once.
+/// One health check of some channels. It collects the facts about each of their groups only once.
 pub(super) struct Round<'a> {
     pub(super) health: &'a Health,
     pub(super) judges: MutexGuard<'a, BTreeMap<ChannelId, Judge>>,
@@ -41,7 +42,7 @@ pub(super) struct Round<'a> {
 }
 
 impl Health {
-    /// What this node does for each of its channels, in the order of their names.
+    /// Checks now whether this node serves each of its channels. The results are in the order of the channels' names.
     pub(crate) fn services(&self) -> Vec<Service> {
         Round::new(self).validate_envelopes()
     }
@@ -56,7 +57,8 @@ impl Health {
         matches!(verdict, Verdict::Waiting(_) | Verdict::Stuck(_)).then(|| verdict.to_string())
     }
 
-    /// Returns whether a channel is waiting.
+    /// Checks all channels, and updates the reports for the other members and for frontends. Returns whether any
+    /// channel is waiting to be served.
     fn judge_and_report(&self) -> bool {
         let groups = self.hosting.list();
         groups.iter().for_each(|hosted| self.report_to_members(hosted));
@@ -67,13 +69,14 @@ impl Health {
     }
 }
 
-/// Judges all channels and reports to the others, for as long as the `Health` exists.
+/// Checks all channels several times a second and reports the results to the other members, for as long as the `Health`
+/// exists.
 pub(crate) async fn watch(weak: Weak<Health>) {
     while let Some(health) = weak.upgrade() {
         let began = Instant::now();
         let is_waiting = health.judge_and_report();
         drop(health);
-        // Clients of a channel that opens should not wait for the next look.
+        // Check more often while a channel is waiting, so that its clients are served soon after it opens.
         let pause = if is_waiting { (began.elapsed() * IDLE_SHARE).clamp(PAUSE_MIN, PAUSE) } else { PAUSE };
         tokio::time::sleep(pause).await;
     }
@@ -91,7 +94,8 @@ impl<'a> Round<'a> {
 
     fn judge(&mut self, id: &ChannelId) -> Option<Service> {
         let (health, now) = (self.health, self.now);
-        // Before the heights, or a request for a block that is cut in between would seem to lie beyond them.
+        // Take the peers' requests before reading the heights. Otherwise a request for a block that is cut in between
+        // would look like a peer that is ahead.
         let requests = health.channels.find(id.as_str()).map(|served| served.take_peer_requests()).unwrap_or_default();
         let (snapshot, mut info) = health
             .table
@@ -124,8 +128,8 @@ impl<'a> Round<'a> {
     }
 }
 
-/// Puts the verdict in force for clients. Readers of a stalled channel wait for `wait_max`, or else for the channel's
-/// election timeout, or else for the judge's default.
+/// Applies a channel's serving state to its clients. Readers of a stalled channel are sent away after `wait_max`, or
+/// else after the channel's election timeout, or else after a default.
 fn enforce(channel: &Channel, judge: &Judge, now: Duration, wait_max: Option<Duration>) {
     channel.set_verdict(judge.verdict());
     let is_stalled = judge.sends_readers_away(now, wait_max.or_else(|| channel.election_timeout()));
@@ -133,7 +137,8 @@ fn enforce(channel: &Channel, judge: &Judge, now: Duration, wait_max: Option<Dur
     channel.set_outage(Outage::OtherChain, judge.has_other_chain());
 }
 
-/// Logs a change of verdict. Waiting is normal after a start or a join, so there it is no warning.
+/// Logs a change of a channel's serving state. Waiting is a warning only if the channel was served before, because it
+/// is normal after a start or a join.
 fn log(id: &ChannelId, before: &Verdict, now: &Verdict) {
     if (before.state(), before.reason()) == (now.state(), now.reason()) {
         return;
@@ -151,12 +156,14 @@ fn log(id: &ChannelId, before: &Verdict, now: &Verdict) {
     }
 }
 
-/// On channels of every type: a peer that compares orderers by itself takes half a minute for that.
+/// How long the readers of a stalled channel that is served without a vote wait before they are sent away. It applies
+/// to every consensus type, because a peer that compares orderers by itself takes half a minute to switch.
 const RELAYED_READERS_WAIT_MAX: Duration = Duration::from_secs(5);
 
-/// The time between two passes over all channels.
+/// The usual time between two health checks of all channels.
 const PAUSE: Duration = Duration::from_millis(250);
 const PAUSE_MIN: Duration = Duration::from_millis(40);
 
-/// A shorter pause is at least so many times as long as the pass before it.
+/// The pause after a health check or a sampling pass lasts this many times as long as the pass, within fixed bounds.
+/// That limits their share of the processor.
 pub(super) const IDLE_SHARE: u32 = 50;

@@ -32,7 +32,7 @@ pub(super) fn check_place(dir: &Path, ledgers: &Path) -> anyhow::Result<()> {
         "the archive must lie below {}, or outside the node's folders",
         own.display()
     );
-    // Only Linux has the file `mountinfo`, and only Linux has systemd.
+    // Outside Linux `mountinfo` is missing and the check passes, which is right because only Linux has systemd.
     ensure!(
         !is_private(&dir, &fs::read_to_string("/proc/self/mountinfo").unwrap_or_default()),
         "systemd hides {} from you, and deletes it when the node stops (PrivateTmp): name a folder below {}",
@@ -49,8 +49,8 @@ fn is_private(dir: &Path, mounts: &str) -> bool {
     nearest.is_some_and(|(root, _)| root.contains("/systemd-private-"))
 }
 
-/// Writes every block below `end` that the ledger has, and syncs them. Blocks that the folder has already stay. Returns
-/// the arguments with which `channel verify` checks the new ones. Blocks the thread.
+/// Writes every block below `end` that the ledger has into the archive `dir`, and syncs them. Blocks that are already
+/// there stay. Returns the arguments with which `channel verify` checks the new ones. Blocks the thread.
 pub(super) fn write(ledger: &Ledger, end: u64, dir: &Path) -> anyhow::Result<String> {
     let first = ledger.first();
     write_blocks(ledger, &ledger.kept().into_iter().chain(first..end), dir)?;
@@ -60,11 +60,12 @@ pub(super) fn write(ledger: &Ledger, end: u64, dir: &Path) -> anyhow::Result<Str
     Ok(format!("{} --from-trusted {trusted}:{}", verify(last_config(ledger, trusted)?), hex::encode(hash)))
 }
 
-/// Writes what a ledger that waits for block `next` loses if it begins at block `first`, and returns the folders used.
-/// The blocks from `next` on get a folder of their own, because not all of them have certificates.
+/// Archives the blocks that a ledger loses when it fast-forwards to block `first` while it waits for block `next`.
+/// Returns the folders used. The blocks from `next` on get a folder of their own, because not all of them have
+/// certificates.
 pub(super) fn write_skipped(ledger: &Ledger, next: u64, first: u64, dir: &Path) -> anyhow::Result<Vec<PathBuf>> {
     let (dir, mut written) = (folder_of_chain(ledger, dir)?, Vec::new());
-    // The ledger waits for a fast-forward, so the others have pruned what it has lost.
+    // Skip damaged blocks. They cannot be repaired, because the other orderers have pruned them.
     let is_intact = |number: &u64| !matches!(ledger.read_if_intact(*number), Ok(None));
     if next > ledger.first().max(1) {
         write_blocks(ledger, &ledger.kept().into_iter().chain(ledger.first()..next).filter(is_intact), &dir)?;
@@ -90,7 +91,8 @@ fn folder_of_chain(ledger: &Ledger, dir: &Path) -> anyhow::Result<PathBuf> {
     Ok(folder)
 }
 
-/// Two chains may begin with the same blocks, so all are compared.
+/// Does the archive `dir` hold a block that differs from the ledger's? All blocks are compared, because two chains may
+/// begin alike.
 fn holds_other_chain(ledger: &Ledger, dir: &Path) -> anyhow::Result<bool> {
     if !presence::is_dir(dir)? {
         return Ok(false);
@@ -106,12 +108,13 @@ fn holds_other_chain(ledger: &Ledger, dir: &Path) -> anyhow::Result<bool> {
     Ok(false)
 }
 
-/// A file that a crash has left incomplete holds none.
+/// Does this archive file hold a different block? A file that a crash has left incomplete counts as holding none.
 fn is_other_block(file: &[u8], block: &StoredBlock) -> bool {
     Block::decode(file).ok().and_then(|found| found.header).is_some_and(|header| header != block.header)
 }
 
-/// No channel's name has an underscore.
+/// The sibling folder `<dir>_<suffix>`. It cannot be another channel's archive, because no channel name has an
+/// underscore.
 fn beside(dir: &Path, suffix: &str) -> PathBuf {
     let mut name = dir.as_os_str().to_owned();
     name.push(format!("_{suffix}"));
@@ -139,8 +142,8 @@ fn write_blocks(ledger: &Ledger, numbers: &(impl Iterator<Item = u64> + Clone), 
     dir.ancestors().take(existing + 1).try_for_each(sync)
 }
 
-/// After a failed sync the cache still gives the bytes that the disk lacks, and the next sync succeeds. So the file must
-/// be written anew.
+/// Syncs an archive file, and deletes it if that fails, so that it is written anew. After a failed sync the page cache
+/// still returns the bytes that the disk lacks, and the next sync succeeds.
 fn sync_block(path: &Path) -> anyhow::Result<()> {
     sync(path).inspect_err(|_| drop(fs::remove_file(path)))
 }
@@ -150,7 +153,8 @@ fn lacks(dir: &Path, number: u64) -> bool {
     !presence::exists(&file_of(dir, number)).unwrap_or(false)
 }
 
-/// Small blocks use up the inodes before the bytes. A file system that has no fixed number of them reports none.
+/// Fails if the archive's disk has too few inodes for these blocks, which small blocks use up before the bytes. A file
+/// system without a fixed number of inodes reports a `total` of 0, and passes.
 fn check_inodes(numbers: impl Iterator<Item = u64>, dir: &Path, free: u64, total: u64) -> anyhow::Result<()> {
     let room = usize::try_from(free.saturating_sub(RESERVE_INODES_MAX.min(total / 10))).unwrap_or(usize::MAX);
     match numbers.filter(|number| total > 0 && lacks(dir, *number)).nth(room) {
@@ -162,7 +166,8 @@ fn check_inodes(numbers: impl Iterator<Item = u64>, dir: &Path, free: u64, total
     }
 }
 
-/// The disk may be the node's own, and no channel is ordered once that is full.
+/// Fails unless the archive's disk has space for these blocks and a reserve. The disk may be the node's own, and no
+/// channel is ordered once that is full.
 fn check_space(
     ledger: &Ledger,
     numbers: impl Iterator<Item = u64>,
@@ -187,14 +192,14 @@ fn read(ledger: &Ledger, number: u64) -> anyhow::Result<Arc<StoredBlock>> {
     ledger.read(number)?.with_context(|| format!("block {number} has been pruned meanwhile"))
 }
 
-/// Adds the statement of a pruning below block `first`.
+/// Adds to the archive this node's signed statement that it has pruned the blocks below `first`.
 pub(super) fn write_statement(statement: &[u8], first: u64, dir: &Path) -> anyhow::Result<()> {
     let path = dir.join(format!("pruned-{first}.json"));
     private::write(&path, statement).with_context(|| format!("cannot write {}", path.display()))?;
     sync(&path).and_then(|()| sync(dir))
 }
 
-/// Replaces a file that a crash has left incomplete, but never another block.
+/// Writes one block into the archive. It replaces a file that a crash has left incomplete, but never another block.
 fn write_block(block: &StoredBlock, path: &Path) -> anyhow::Result<()> {
     let encoded = block.encoded();
     match fs::read(path) {
@@ -223,7 +228,7 @@ const SYNCED_AT_ONCE: usize = 256;
 const RESERVE_BYTES_MAX: u64 = 1 << 30;
 const RESERVE_INODES_MAX: u64 = 100_000;
 
-/// Common file systems give space in such units.
+/// The unit in which common file systems allocate space. Each archived block is rounded up to it.
 const FILE_UNIT_BYTES: u64 = 4096;
 
 #[cfg(test)]

@@ -29,8 +29,9 @@ use crate::ledgers::sources::Source;
 use crate::tasks::spawn_blocking;
 
 impl Ledgers {
-    /// Asks all orderers at once, so that a slow one delays nothing that another has. After a move, those of the
-    /// `newest` configuration may have the certificates, or only those who made the blocks.
+    /// Fetches the certificates that the ledger's newest blocks lack. All orderers are asked at once, so that a slow
+    /// one causes no delay. After a move, those of the `newest` configuration may have the certificates, or only those
+    /// that made the blocks.
     pub(crate) async fn fetch_certificates(
         self: &Arc<Self>,
         id: &ChannelId,
@@ -94,8 +95,8 @@ fn verify(
     ensure!(verifier.verify(&header, &slot0) == Verdict::Certified, "block {number} comes without a certificate");
     let (ours, config_block) = (ledger.read(number)?.context("it is pruned")?, last_config(ledger, number)?);
     if header != ours.header {
-        // No verdict rests on this. A faulty orderer could show a block of an earlier chain of the name, even one with
-        // the same genesis block, and so stop the channel.
+        // Only log this sign of a fork, and keep serving. A faulty orderer could otherwise stop the channel by showing
+        // a block of an earlier chain of the same name, even one with the same genesis block.
         tracing::error!(channel = %id, number, source,
             "another orderer has a certified block in the place of the one here, which has no certificate. If the channel \
              was recovered without this node, remove it here and join it with the newest config block. Otherwise, unless \
@@ -108,11 +109,12 @@ fn verify(
     Ok((signatures_slot(slot0.value, slot0.signatures), (config_block != number).then_some(verifier)))
 }
 
-/// Half of the metadata that other processes accept from this node. A block keeps its first certificate, so a padded
-/// one would keep them from ever reading the block here.
+/// The largest metadata accepted with a fetched certificate: half of what other processes accept from this node. A
+/// block keeps its first certificate, so a padded one would keep them from ever reading the block here.
 const METADATA_BYTES_MAX: usize = 512 << 10;
 
-/// A source that lacks the certificate too keeps the request waiting, and a fast-forward waits for that.
+/// How long fetching certificates may take. A source that lacks the certificate too keeps the request waiting, which
+/// delays a fast-forward.
 const FETCH_TIME_MAX: Duration = Duration::from_secs(10);
 
 #[cfg(test)]

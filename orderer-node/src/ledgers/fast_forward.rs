@@ -1,4 +1,5 @@
-//! Lets a ledger go on at the start of the others' pruned ledgers, when nobody gives it the blocks before.
+//! Fast-forwards a ledger to the first block of the other orderers' pruned ledgers, when nobody has the blocks in
+//! between.
 //!
 //! It asks the channel's orderers over Deliver, whether this node orders or follows the channel.
 //! [`LateStart`] decides what follows from the answers (docs/internals/pruning.md#fast-forward).
@@ -30,13 +31,14 @@ use crate::tasks::spawn_blocking;
 /// The next block of a ledger, which the channel's orderers may have pruned.
 pub(crate) struct MissingBlock {
     pub(crate) ledger: Arc<Ledger>,
-    /// The number of the block.
+    /// The number of the block that the ledger waits for.
     pub(crate) next: u64,
     /// The newest configuration known.
     pub(crate) config: Arc<ChannelConfig>,
     /// The group that orders the channel. None at a follower.
     pub(crate) group: Option<Arc<OrderingGroup>>,
-    /// The last block before the group took the channel over. None unless a consenter lacks blocks.
+    /// The last block that was made before the present group took the channel over. `None` unless this node is a
+    /// consenter that lacks blocks.
     pub(crate) taken_up_at: Option<u64>,
     /// Has this node asked its usual sources for the block in vain?
     pub(crate) was_asked_for: bool,
@@ -55,15 +57,15 @@ impl FastForward {
         Self { rules: LateStart::new(next), limit: GrowingTimeout::new(FETCH_TIMEOUT), archives_skipped }
     }
 
-    /// The pause before the next attempt.
+    /// The pause before the next attempt to fast-forward.
     pub(crate) fn pause(&mut self) -> Duration {
         self.rules.pause()
     }
 }
 
 impl Ledgers {
-    /// Does nothing unless a source has kept the block, or says that it has pruned the block. `is_still_missing`
-    /// is asked right before the ledger changes.
+    /// Makes one attempt to get past a missing block: pulls it from a source that has kept it, or fast-forwards if the
+    /// sources have pruned it. `is_still_missing` is asked right before the ledger changes.
     pub(crate) async fn fast_forward(
         self: &Arc<Self>,
         id: &ChannelId,
@@ -74,7 +76,7 @@ impl Ledgers {
         let mut answers = ask_first_blocks(self.others.usual(&missing.config), missing.next).await;
         let keepers = answers.iter().filter(|(_, first)| first.is_some_and(|first| first <= missing.next));
         let keepers: Vec<_> = keepers.map(|(source, _)| source).collect();
-        // A follower asks the sources that have kept the block by itself.
+        // Pull from the sources that have kept the block only for a consenter. A follower asks them by itself.
         if let Some((group, taken_up_at)) =
             missing.group.as_ref().zip(missing.taken_up_at).filter(|_| missing.was_asked_for)
             && self.pull_missing(id, &missing.ledger, group, taken_up_at, &keepers).await
@@ -92,7 +94,8 @@ impl Ledgers {
         })
         .await;
         if let Some(mut direct) = better {
-            // Beside the consenters, the endpoints are only waited for.
+            // When the consenters' answers are used, an endpoint's answer does not count as well. An endpoint that may
+            // have the block is only waited for.
             answers.retain(|(source, first)| {
                 first.is_none_or(|first| first <= missing.next)
                     && direct.iter().all(|(it, _)| it.name() != source.name())
@@ -102,7 +105,8 @@ impl Ledgers {
         }
         let (sources, firsts): (Vec<_>, Vec<_>) = answers.into_iter().unzip();
         let claims: Vec<_> = sources.iter().map(Source::name).zip(firsts).collect();
-        // All channels wait while one confirms, so none waits for an orderer that is away.
+        // Ask only the sources that have just answered to confirm. Channels fast-forward one at a time, so an absent
+        // orderer would delay them all.
         let present =
             || sources.iter().zip(&claims).filter(|(_, (_, first))| first.is_some()).map(|(source, _)| source);
         let mut attempt = rules.on_claims(Instant::now().into_std(), &witnesses, &claims);
@@ -114,7 +118,8 @@ impl Ledgers {
                 ensure!(!answers.iter().any(Result::is_ok), "another one still has it");
             }
             let is_long = *archives_skipped && missing.ledger.bytes() > SMALL_LEDGER_BYTES;
-            // After a wait for another archive, the answers would be hours old.
+            // Do not queue behind another channel's large archive, but fail and retry. After such a wait the sources'
+            // answers would be hours old.
             let turn =
                 if is_long { ONE_ARCHIVE_AT_A_TIME.try_acquire().ok() } else { ONE_AT_A_TIME.acquire().await.ok() };
             let _turn = turn.context("another channel is being archived first")?;
@@ -137,7 +142,8 @@ impl Ledgers {
         attempt.obstacle().map_or(Ok(()), |obstacle| Err(anyhow::Error::msg(obstacle)))
     }
 
-    /// The join block, or the newest config block here once the ledger holds the join block.
+    /// The config block that a pruned source's chain must contain: the join block, or the newest config block here once
+    /// the ledger holds the join block.
     async fn known_config(self: &Arc<Self>, id: &ChannelId, missing: &MissingBlock) -> anyhow::Result<Tip> {
         let (ledgers, id, ledger, next) = (Arc::clone(self), id.clone(), Arc::clone(&missing.ledger), missing.next);
         let reading = spawn_blocking(move || {
@@ -167,7 +173,8 @@ impl Ledgers {
             if configs.iter().any(differs) {
                 ledgers.check_replaceable(&channel, &ledger)?;
             }
-            // This may be the last node that has the skipped blocks, and its operator has not asked to drop them.
+            // Archive the ledger's blocks first. This may be the last node that has them, and its operator has not
+            // asked to drop them.
             if archives_skipped {
                 let dir = std::path::absolute(ledgers.data_dir.join(SKIPPED).join(channel.as_str()))?;
                 let written = archive::write_skipped(&ledger, next, last.number + 1, &dir);
@@ -178,7 +185,7 @@ impl Ledgers {
             statement::sign(&ledgers.identity, &channel, last)
         });
         let statement = preparing.await??;
-        // A source may have come back meanwhile.
+        // Give up the fast-forward if a source has supplied the missing block meanwhile.
         if !is_still_missing() {
             return Ok(());
         }
@@ -190,8 +197,8 @@ impl Ledgers {
     }
 }
 
-/// The sources with their first blocks, as far as they answer. Those that have not come as far as `next` are left out:
-/// this process may be behind any endpoint, and must not wait for itself.
+/// Asks each source for its first block, which is `None` without an answer. Sources that have not reached block `next`
+/// are left out: an endpoint may lead to this process, which must not wait for itself.
 async fn ask_first_blocks(sources: Vec<Source>, next: u64) -> Vec<(Source, Option<u64>)> {
     let asking = sources.into_iter().map(|source| async move {
         let (newest, first) = tokio::join!(newest_of(&source), first_of(&source));
@@ -213,11 +220,11 @@ async fn fetch(source: &Source, id: &ChannelId, first: u64, known: Tip) -> anyho
     spawn_blocking(move || kept.verify(&id, known)).await?
 }
 
-/// Bounds the memory for unverified blocks, however many channels wait.
+/// Lets one channel fast-forward at a time, which bounds the memory for unverified blocks.
 static ONE_AT_A_TIME: Semaphore = Semaphore::const_new(1);
 
-/// Serialises the ledgers whose archives may take hours, so that small ledgers do not wait for them. Two large archives
-/// at once would each count on the same free space.
+/// Lets one large ledger be archived and fast-forwarded at a time. It is a separate lock, so that small ledgers do not
+/// wait for hours. Two large archives at once would each count on the same free space.
 static ONE_ARCHIVE_AT_A_TIME: Semaphore = Semaphore::const_new(1);
 
 const SMALL_LEDGER_BYTES: u64 = 64 << 20;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::error::Elapsed;
 
-/// Doubles after each attempt in which it has expired.
+/// A timeout that doubles after each attempt in which it has expired.
 #[derive(Debug)]
 pub(crate) struct GrowingTimeout {
     current: Duration,
@@ -29,7 +29,8 @@ impl GrowingTimeout {
     }
 }
 
-/// A faulty source can use up every timeout, while other channels wait for their turn.
+/// The largest multiple of its first value that a timeout grows to. A faulty source can use up every timeout, while
+/// other channels wait for their turn.
 const GROWTH_MAX: u32 = 16;
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! Finds the block in a ledger that a damaged file `joined/<channel>.block` was a copy of.
 //!
-//! The file has no checksum. The ledger's records have, and the ledger was accepted with that file at the join.
+//! The ledger's copy is trusted, because its records have checksums, which the file lacks, and it was checked against
+//! the file at the join.
 
 use block_store::ledger::Ledger;
 use bytes::Bytes;
@@ -8,7 +9,8 @@ use fabric_proto::block::data_hash;
 use fabric_proto::common::Block;
 use prost::Message as _;
 
-/// What should stand in the file. `None` if it is intact, or the ledger does not have the block. Reads files.
+/// The ledger's copy of a join block whose file is damaged. `None` if the file is intact, or the ledger does not have
+/// the block. Reads files.
 pub(super) fn replacement(file: &Bytes, ledger: &Ledger) -> Option<Bytes> {
     let stored = |number| Some(ledger.read(number).ok()??).filter(|block| block.config).map(|block| block.encoded());
     let named = Block::decode(file.clone()).ok().and_then(|block| block.header).map(|header| header.number);
@@ -22,14 +24,15 @@ fn is_damaged_copy(file: &Bytes, stored: &Bytes) -> bool {
         return false;
     };
     if ours.entries() == theirs.entries() {
-        // The signatures of a later block differ from node to node.
+        // Compare all bytes only for block 0. The signatures of a later block differ from node to node.
         return ours.header.as_ref() != Some(&header) || header.number == 0 && file != stored;
     }
     if ours.header.as_ref().is_some_and(|header| header.data_hash == data_hash(ours.entries())[..]) {
         return false;
     }
-    // A later join block is all that vouches for the ledger until that has reached it, so block 0 must not pass for one.
-    // Its header is shorter, which shifts every byte.
+    // Accept block 0 as the original only if most bytes are equal. It must not replace a later join block, which alone
+    // vouches for the ledger until that has reached it. Block 0 has a shorter header, so its bytes do not line up with
+    // a later block's.
     let same = file.iter().zip(stored).filter(|(ours, theirs)| ours == theirs).count();
     ours.header == Some(header.clone()) || header.number == 0 && 2 * same > file.len().max(COMPARED_BYTES_MIN)
 }

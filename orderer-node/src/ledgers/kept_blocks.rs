@@ -22,23 +22,24 @@ pub(crate) struct KeptBlocks {
     bytes_max: u64,
 }
 
-/// Blocks that lead from a genesis block to the start of a pruned ledger.
+/// The verified blocks that lead from a genesis block to the start of a pruned ledger: all config blocks, and the block
+/// before the first.
 #[derive(Debug)]
 pub(crate) struct Start {
     pub(crate) blocks: Vec<Bytes>,
-    /// The block before the first.
+    /// The block before the pruned ledger's first block.
     pub(crate) last: Tip,
     /// The blocks that a correct source must have too, because signatures do not prove enough.
     pub(super) to_confirm: Vec<Tip>,
-    /// The config block that `last` names.
+    /// The number of the config block that the metadata of block `last` names.
     last_config: u64,
-    /// The entries of block 0, which may have no hash.
+    /// The data of block 0, kept for comparison because that block may have no data hash.
     genesis: Vec<Bytes>,
 }
 
 impl Start {
-    /// Does another source's block confirm this one? No hash covers the number of the config block, so whoever can sign
-    /// alone could name an older one in a true block.
+    /// Does another source's `block` confirm the block `tip`? The index of the last config block is compared too: no
+    /// hash covers it, so an orderer that can sign alone could name an older one in a true block.
     pub(super) fn agrees_with(&self, tip: &Tip, block: &Block) -> bool {
         block.header.as_ref().is_some_and(|header| header.hash() == tip.header_hash)
             && (!block.is_unhashed_genesis() || block.entries() == self.genesis)
@@ -47,12 +48,13 @@ impl Start {
 }
 
 impl KeptBlocks {
-    /// For a ledger that begins with this block.
+    /// Begins to collect the blocks that a ledger keeps if it is pruned below block `first`.
     pub(crate) const fn below(first: u64) -> Self {
         Self { wanted: first.checked_sub(1), blocks: BTreeMap::new(), bytes: 0, bytes_max: BYTES_MAX }
     }
 
-    /// The same for as many as a ledger can keep. A recovery has the machine to itself, and no other way.
+    /// Like [`Self::below`], but with memory for as many blocks as a ledger can keep. A disaster recovery has the
+    /// machine to itself, and no alternative.
     pub(crate) fn for_recovery(first: u64) -> Self {
         Self { bytes_max: u32::MAX.into(), ..Self::below(first) }
     }
@@ -62,10 +64,10 @@ impl KeptBlocks {
         self.wanted
     }
 
-    /// Takes the block that is wanted.
+    /// Adds the block that [`Self::wanted`] has named, and works out which one is needed next.
     pub(crate) fn push(&mut self, block: Block) -> anyhow::Result<()> {
         let number = self.wanted.context("more blocks than were asked for")?;
-        // Decoded entries take memory even if they are empty.
+        // Count an overhead for each entry, because decoded entries take memory even if they are empty.
         let overhead = (block.entries().len() + BLOCK_OVERHEAD_ENTRIES) * size_of::<Bytes>();
         self.bytes += (block.encoded_len() + overhead) as u64;
         ensure!(self.bytes <= self.bytes_max, "its kept blocks have more than {} MiB", self.bytes_max >> 20);
@@ -75,8 +77,9 @@ impl KeptBlocks {
         Ok(())
     }
 
-    /// Verifies them all. `known` is a config block of the right chain; it must be among them unless it comes later.
-    /// The data of an unhashed block 0 is left to the caller, or to [`Start::agrees_with`].
+    /// Verifies the collected blocks from block 0 upwards. `known` is a config block of the right chain; it must be
+    /// among them unless it comes later. The data of an unhashed block 0 is left to the caller, or to
+    /// [`Start::agrees_with`].
     pub(crate) fn verify(self, channel: &ChannelId, known: Tip) -> anyhow::Result<Start> {
         ensure!(self.wanted.is_none(), "blocks are missing");
         let (mut chain, mut blocks, mut last) = (VerifiedChain::default(), Vec::new(), None);

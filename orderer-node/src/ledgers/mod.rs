@@ -44,13 +44,13 @@ use crate::data_folder::sync_dir;
 use crate::life_lock::LifeLock;
 use crate::tasks::spawn_blocking;
 
-/// What a change of a ledger's files affects.
+/// Which blocks a change of a ledger's files affects. That decides whether joins and moves must wait for the change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Change {
     /// The change touches only blocks that no join or move reads, or that a catch-up might store as well. Joins and
     /// moves go on meanwhile.
     OldBlocks,
-    /// The blocks that decide this node's role in the channel.
+    /// The change touches the blocks that decide this node's role in the channel, so joins and moves wait for it.
     NewestBlocks,
 }
 
@@ -62,7 +62,8 @@ pub(crate) struct LedgersSetup {
     pub(crate) store: Arc<JoinStore>,
     pub(crate) life: Arc<LifeLock>,
     pub(crate) others: OtherOrderers,
-    /// The heights that ledgers had before a frontend's configuration named a block beyond them.
+    /// For each join block in a frontend's settings that is ahead of its ledger, the ledger's height before that block
+    /// was configured.
     pub(crate) own_heights: BTreeMap<ChannelId, u64>,
     /// Tells whether a channel is joined and not being removed.
     pub(crate) is_joined: Box<dyn Fn(&ChannelId) -> bool + Send + Sync>,
@@ -74,12 +75,13 @@ pub(crate) struct Ledgers {
     ledgers_dir: PathBuf,
     store: Arc<JoinStore>,
     life: Arc<LifeLock>,
-    /// Signs the statement of a pruning.
+    /// The identity that signs this node's statement of which blocks it has pruned.
     identity: Arc<SigningIdentity>,
     pub(crate) others: OtherOrderers,
     pub(crate) open_ledgers: OpenLedgers,
-    /// Keep the folder of a ledger in place. Pruning and long readings hold a channel's lock shared, and whatever deletes
-    /// the folder holds it exclusively. All take it under the lock `life`, so only a deletion ever waits.
+    /// These locks keep each ledger's folder in place. Pruning and long readings hold a channel's lock shared, and
+    /// whatever deletes the folder holds it exclusively. All take it under the lock `life`, so only a deletion ever
+    /// waits.
     pub(crate) folder_locks: ChannelLocks,
     /// A pruning holds its channel's lock exclusively, or a second one could drop blocks that the first has to archive.
     pub(crate) pruning_locks: ChannelLocks,
@@ -123,7 +125,8 @@ impl Ledgers {
         kind: Change,
         change: impl FnOnce(&Ledger) -> anyhow::Result<()> + Send + 'static,
     ) -> anyhow::Result<()> {
-        // No blocking thread waits for the `Life`, which needs such threads itself.
+        // Take the lock on changes before moving to a blocking thread. No such thread may wait for that lock, because
+        // its holder needs blocking threads itself.
         let turn = self.life.hold(Work::Channel(id.clone(), "rewriting its ledger")).await;
         anyhow::ensure!(self.is_open(id, ledger), "channel {id} has been removed meanwhile");
         let in_use = self.folder_locks.of(id).read_owned().await;
@@ -151,7 +154,8 @@ impl Ledgers {
         }
         let ledger = opened.map_err(|error| match error {
             error if !error.is_damage() => anyhow::Error::new(error),
-            // An error of the system must stay among the causes, or the opening is not tried again.
+            // Keep an I/O error as the cause, because only errors of the operating system make the node retry opening
+            // the ledger.
             error @ LedgerError::Io { .. } => {
                 anyhow::Error::new(error).context(format!("its ledger cannot be read ({REMEDY})"))
             }
@@ -179,7 +183,7 @@ impl Ledgers {
         let block = match join_copy::replacement(&block, &ledger) {
             None => block,
             Some(whole) => {
-                // Closed, so that the next attempt comes here again.
+                // On failure close the ledger, so that the next attempt opens it and repairs the join block again.
                 let kept = self.store.keep(id, &whole).inspect_err(|_| self.close_ledger(id));
                 kept.context("cannot replace the damaged join block")?;
                 tracing::warn!(channel = %id, "the join block was damaged, and is replaced from the ledger; check the disk");
@@ -189,9 +193,10 @@ impl Ledgers {
         };
         let join = JoinBlock::decode(block).map_err(anyhow::Error::msg);
         let join = join.context("the join block that was kept cannot be read")?;
-        // Closed, so that the next attempt comes here again.
+        // On failure close the ledger, so that the next attempt opens it and checks the join block again.
         JoinStore::check_name(id.as_str(), join.config.channel_id()).inspect_err(|_| self.close_ledger(id))?;
-        // A node that is restored from join blocks alone has no groups either.
+        // If this node has groups, the ledger must once have held its genesis block. A node that is restored from join
+        // blocks alone has no groups, so its empty ledger is no loss.
         if join.number == 0 && group_folders(&self.data_dir.join("groups")).is_ok_and(|all| !all.is_empty()) {
             ledger.note_former_height(1);
         }
@@ -209,8 +214,8 @@ impl Ledgers {
         Ok(())
     }
 
-    /// Refuses to give up a ledger for another chain while all its blocks were there before its join block was
-    /// configured. A wrong file looks like a channel that was made anew, and naming the right one must undo it.
+    /// Refuses to discard a ledger for another chain if all its blocks were there before its join block was configured.
+    /// A wrong block file looks like a channel that was created anew, and naming the right file must undo the mistake.
     pub(crate) fn check_replaceable(&self, id: &ChannelId, ledger: &Ledger) -> anyhow::Result<()> {
         let own_height = self.own_heights.lock().unwrap_or_else(PoisonError::into_inner).get(id).copied();
         anyhow::ensure!(
@@ -222,7 +227,7 @@ impl Ledgers {
         Ok(())
     }
 
-    /// Frees the place of a channel's blocks, and keeps them for the operator.
+    /// Moves a channel's ledger into the folder `set-aside`, where it stays until the operator discards it.
     pub(crate) fn set_ledger_aside(&self, id: &ChannelId) -> anyhow::Result<()> {
         self.retire_ledger(id);
         if !presence::exists(&self.ledger_dir(id))? {
@@ -235,7 +240,8 @@ impl Ledgers {
         Ok(())
     }
 
-    /// Lets go of a ledger whose folder is about to go. Blocks may still be on their way to it.
+    /// Stops all writes to a ledger whose folder is about to be moved away. Other tasks may still try to store blocks
+    /// in it.
     fn retire_ledger(&self, id: &ChannelId) {
         self.own_heights.lock().unwrap_or_else(PoisonError::into_inner).remove(id);
         self.open_ledgers.too_damaged().remove(id);
@@ -250,13 +256,14 @@ impl Ledgers {
         private::create_folder(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
         let to = unused_name(&folder, id);
         std::fs::rename(from, &to).with_context(|| format!("cannot move {} aside", from.display()))?;
-        // After a loss of power the ledger must be in its new place, and only there: it would block its name.
+        // Sync both parent folders. After a power loss the ledger must be only in its new place, or it would block its
+        // channel's name.
         folder.ancestors().take(2).chain(from.parent()).try_for_each(sync_dir)?;
         Ok(to)
     }
 }
 
-/// Begins to delete what a stop has left of ledgers that were thrown away.
+/// Deletes, in the background, the discarded ledgers that the last run left in the folder `removed`.
 pub(crate) fn empty_removed(data_dir: &Path) {
     let folder = data_dir.join(REMOVED);
     match std::fs::read_dir(&folder).and_then(|left| left.map(|entry| Ok(entry?.path())).collect()) {
@@ -266,7 +273,8 @@ pub(crate) fn empty_removed(data_dir: &Path) {
     }
 }
 
-/// A large ledger takes minutes, for which neither other channels nor a stop shall wait.
+/// Deletes folders on a detached thread. A large ledger takes minutes, and neither other channels nor a shutdown should
+/// wait for that.
 fn delete_later(folders: Vec<PathBuf>) {
     let delete = |folder: PathBuf| match std::fs::remove_dir_all(&folder) {
         Err(error) if error.kind() != ErrorKind::NotFound => {

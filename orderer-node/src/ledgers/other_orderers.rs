@@ -10,7 +10,7 @@ use crate::data_folder::join_block::{OurKeys, group_of};
 #[derive(Debug)]
 pub(crate) struct OtherOrderers {
     pub(crate) puller: Puller,
-    /// Tell which consenter this node is.
+    /// This node's keys, which show which consenter to leave out as a source.
     pub(crate) keys: OurKeys,
 }
 

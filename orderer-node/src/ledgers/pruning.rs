@@ -31,7 +31,7 @@ pub enum Disposal {
     DiscardLastCopy,
 }
 
-/// Hides blocks from other orderers that look for a copy, until it is dropped.
+/// While this lives, the ledger does not offer the blocks about to be pruned to other orderers that look for a copy.
 struct Withdrawal<'a>(&'a Ledger);
 
 impl<'a> Withdrawal<'a> {
@@ -47,7 +47,7 @@ impl Drop for Withdrawal<'_> {
     }
 }
 
-/// The highest block that a ledger may begin with.
+/// How far a ledger may be pruned: the highest block that it may begin with.
 pub(crate) struct Limit {
     pub(crate) first: u64,
     /// Why the ledger may not begin with a higher block, for the operator.
@@ -72,7 +72,8 @@ impl Ledgers {
             limit.why,
             limit.first
         );
-        // Before the others are asked: one of the addresses may lead to this node, and another node may be asking just now.
+        // Stop offering the blocks before asking whether another orderer has them. One of the addresses may lead to
+        // this node, and another node may be asking the same just now.
         let _withdrawal = (!matches!(disposal, Disposal::Archive(_))).then(|| Withdrawal::below(first, ledger));
         let archive = match disposal {
             Disposal::Archive(Some(named)) => Some(named),
@@ -107,7 +108,8 @@ impl Ledgers {
         bytes_max: u64,
         limit: &Limit,
     ) -> anyhow::Result<()> {
-        // Only a whole segment frees space.
+        // Try target sizes from seven eighths of the bound upwards, in steps of half a segment file, because only
+        // dropping a whole segment frees space.
         let sizes = (bytes_max / 8 * 7..ledger.bytes()).step_by(LEDGER_SEGMENT_BYTES as usize / 2);
         let first = sizes.map(|bytes| ledger.first_within(bytes)).find(|first| *first <= limit.first);
         if let Some(first) = first.filter(|first| *first > ledger.first()) {
@@ -137,7 +139,8 @@ impl Ledgers {
         )
     }
 
-    /// Returns the arguments for `channel verify`, if an archive was written.
+    /// Archives the blocks below `first` if `archive` is set, and drops them. Returns the arguments for
+    /// `channel verify`, if an archive was written.
     async fn prune(
         self: &Arc<Self>,
         id: &ChannelId,
@@ -171,7 +174,8 @@ fn are_on_one_disk(one: &Path, other: &Path) -> bool {
     device(one) == device(other)
 }
 
-/// Warns somewhat early, since decoded blocks count for more than stored ones.
+/// Warns if the config blocks that a pruned ledger keeps approach the size that a new node can fetch. It warns early,
+/// since decoded blocks take more than stored ones.
 fn too_much_kept(ledger: &Ledger) -> Option<String> {
     let (kept, limit) = (ledger.kept_bytes(), kept_blocks::BYTES_MAX);
     (kept > limit / 4 * 3).then(|| {
@@ -184,8 +188,8 @@ fn too_much_kept(ledger: &Ledger) -> Option<String> {
     })
 }
 
-/// The first of the blocks up to `last` that hold the envelopes which `TakeUpChannel` would name there, as far as the
-/// ledger has them.
+/// The first block that must be kept so that the ledger still has the envelopes, up to block `last`, from which a new
+/// group builds its duplicate filter.
 pub(crate) fn start_of_window(ledger: &Ledger, last: u64) -> anyhow::Result<u64> {
     let mut envelopes = 0;
     for number in (ledger.first()..=last).rev() {

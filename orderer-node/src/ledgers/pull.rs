@@ -1,8 +1,8 @@
-//! Pulls the blocks that a consenter lacks, and that the members of its group have pruned, from an orderer that has kept
-//! them.
+//! Pulls the blocks that a consenter lacks, and that the members of its group have pruned, from an orderer that has
+//! kept them.
 //!
 //! Under some policies one faulty orderer signs a block alone. So the headers come first, downwards from the tip in the
-//! group's state, and a source without the true ones fails at its first section.
+//! group's state, and a source without the true ones fails at the first range of headers that it is asked for.
 
 use std::sync::Arc;
 
@@ -29,8 +29,8 @@ use crate::ledgers::sources::Source;
 use crate::tasks::spawn_blocking;
 
 impl Ledgers {
-    /// Has one of these sources given all missing blocks? All are asked at once, so that a slow one delays nothing that
-    /// another has.
+    /// Pulls the blocks that the ledger lacks, and returns whether a source has given them all. All sources are asked
+    /// at once, so that a slow one causes no delay.
     pub(super) async fn pull_missing(
         &self,
         id: &ChannelId,
@@ -105,26 +105,29 @@ impl Ledgers {
     }
 }
 
-/// Headers prove nothing until the last has come, so a source could otherwise give false ones drop by drop.
+/// Fetches the header hashes from block `from` to `top` under one overall timeout. Headers prove nothing until the last
+/// has come, so a source could otherwise stall with a trickle of false ones.
 async fn hashes_in_time(source: &Source, from: u64, top: Tip) -> anyhow::Result<(Bytes, Vec<[u8; 32]>)> {
     let time_max = ANSWER_TIMEOUT + HEADER_TIME_MAX * u32::try_from((top.number + 1).saturating_sub(from))?;
     timeout(time_max, hashes_of(source, from, top)).await.context("its headers come too slowly")?
 }
 
-/// What the next block has to fit.
+/// The state needed to verify the next pulled block.
 struct Checks {
     id: ChannelId,
     ledger: Arc<Ledger>,
     group: Arc<OrderingGroup>,
-    /// The group has made the blocks after this one. For the others it is enough that a peer would take them.
+    /// The last block from before the present group. Later blocks need the group's certificate; for earlier ones it is
+    /// enough that a peer would accept them.
     taken_up_at: u64,
     chain: VerifiedChain,
-    /// Kept until the next config block.
+    /// The verifier of block certificates, reused until the next config block.
     verifier: Option<CertificateVerifier>,
 }
 
 impl Checks {
-    /// The block and its certificate. The first certificate stays, so one that frontends refuse would bar them for good.
+    /// Verifies the next block, and returns it encoded, with its certificate. A block keeps its first certificate, so
+    /// one that frontends refuse would keep them from ever reading the block here.
     fn verify(&mut self, block: &Block, hash: [u8; 32]) -> anyhow::Result<(Bytes, Bytes)> {
         let number = self.chain.next();
         let encoded = verify(&mut self.chain, &self.id, block, hash)?;
@@ -141,10 +144,11 @@ impl Checks {
     }
 }
 
-/// Sections grow, so that a source can spend time only on about as many false headers as it has given true ones.
+/// The size of the first range of headers that a source is asked for. The ranges double, so that a source can waste
+/// time on only about as many false headers as it has given true ones.
 const SECTION_BLOCKS_MIN: u64 = 8;
 
-/// Bounds the hashes in memory.
+/// The largest range of headers that is fetched at once, which bounds the hashes in memory.
 const SECTION_BLOCKS_MAX: u64 = 65_536;
 
 #[cfg(test)]

@@ -35,7 +35,7 @@ pub(crate) async fn first_of(source: &Source) -> anyhow::Result<u64> {
     Ok(block.and_then(|block| block.header).context("no block")?.number)
 }
 
-/// Succeeds if the source has neither pruned one of these blocks nor still to get it.
+/// Succeeds if the source has all these blocks: it has pruned none of them, and has reached the last.
 pub(crate) async fn has_blocks(source: &Source, numbers: Range<u64>) -> anyhow::Result<()> {
     ensure!(first_of(source).await? <= numbers.start, "it is pruned");
     let last = numbers.end.saturating_sub(1);
@@ -43,10 +43,10 @@ pub(crate) async fn has_blocks(source: &Source, numbers: Range<u64>) -> anyhow::
     single_block(&mut source.open(seek, ANSWER_TIMEOUT).await?).await.map(drop)
 }
 
-/// Succeeds if this source has the blocks that need confirmation.
+/// Succeeds if this source has the same blocks as `start.to_confirm` lists.
 pub(crate) async fn confirm(source: &Source, start: &Start) -> anyhow::Result<()> {
     let seek = |number| Seek::range(number, number).with_content(Content::HeadersWithSignatures);
-    // The first of them is block 0.
+    // Open the stream at block 0, which is always the first block to confirm.
     let mut blocks = source.open(seek(0), ANSWER_TIMEOUT).await?;
     for tip in &start.to_confirm {
         if tip.number > 0 {

@@ -32,7 +32,7 @@ use crate::ledgers::growing_timeout::GrowingTimeout;
 use crate::ledgers::sources::{Source, witnesses};
 use crate::tasks::spawn_blocking;
 
-/// What a repair can rely on, whatever is damaged.
+/// The join block and the configuration on which a ledger's repair can rely, whatever is damaged.
 struct Trusted {
     join: JoinBlock,
     /// The newest configuration that is intact here.
@@ -40,7 +40,7 @@ struct Trusted {
 }
 
 impl Ledgers {
-    /// Tries each damaged part once, and returns the first failure.
+    /// Tries once to repair each damaged part of a ledger, and returns the first failure.
     pub(crate) async fn repair(
         self: &Arc<Self>,
         id: &ChannelId,
@@ -60,7 +60,8 @@ impl Ledgers {
             let repair =
                 async |sources: Vec<Source>| self.repair_base(id, ledger, first, &trusted, &sources, limit).await;
             outcome = repair(self.others.usual(&trusted.config)).await;
-            // Ask the two kinds of addresses separately, or a faulty orderer would confirm twice.
+            // Try the consenters' own addresses in a separate attempt. Mixed with the endpoints, a faulty orderer could
+            // confirm twice.
             if outcome.is_err()
                 && self.others.has_more_addresses(&trusted.config)
                 && repair(self.others.consenters(&trusted.config)).await.is_ok()
@@ -68,7 +69,7 @@ impl Ledgers {
                 outcome = Ok(());
             }
         }
-        // Lowest first: a config block must be back before the blocks under it can be verified.
+        // Repair the lowest blocks first: a config block must be back before the blocks that follow it can be verified.
         let mut shares = TimeShares::new(sources.len());
         for run in ledger.lost() {
             outcome = outcome.and(self.repair_run(id, ledger, run, &sources, &mut shares).await);
@@ -85,7 +86,7 @@ impl Ledgers {
         shares: &mut TimeShares,
     ) -> anyhow::Result<()> {
         let Err(error) = self.fetch_run(id, ledger, &mut run, sources, shares).await else { return Ok(()) };
-        // Sources that have pruned the run's first blocks may still have its last ones.
+        // Sources that have pruned the first of the lost blocks may still have the last ones.
         let firsts = if run.end - run.start > 1 { join_all(sources.iter().map(first_of)).await } else { Vec::new() };
         let mut later: BTreeSet<u64> = firsts.into_iter().flatten().collect();
         later.retain(|first| (run.start + 1..run.end).contains(first));
@@ -98,7 +99,7 @@ impl Ledgers {
         Err(error)
     }
 
-    /// The sources take turns until `run` is empty, or each has failed.
+    /// Fetches the lost blocks in `run`, with the sources taking turns, until none is left or every source has failed.
     async fn fetch_run(
         self: &Arc<Self>,
         id: &ChannelId,
@@ -123,8 +124,9 @@ impl Ledgers {
         anyhow::bail!("no other orderer gives block {} ({})", run.start, failures.join("; "))
     }
 
-    /// Replaces the first blocks of `run`, and takes them off it and off its `hashes`. Those are fetched first, unless an
-    /// earlier turn has: the block behind the run vouches for the last header, and each for the one before it.
+    /// Replaces the first lost blocks of `run` from a source, and removes them from `run` and `hashes`. The hashes are
+    /// fetched first, unless an earlier call has done so: the block after `run` vouches for the last header, and each
+    /// header for the one before it.
     async fn fetch_batch(
         self: &Arc<Self>,
         id: &ChannelId,
@@ -164,7 +166,8 @@ impl Ledgers {
         Ok(())
     }
 
-    /// Writes what is kept below the first block anew, from what is intact here and from one source.
+    /// Rewrites the blocks that a pruned ledger keeps below its first block, from those that are intact here and from
+    /// one source.
     async fn repair_base(
         self: &Arc<Self>,
         id: &ChannelId,
@@ -206,8 +209,8 @@ impl Ledgers {
     }
 }
 
-/// The time that each source has cost in one attempt. Whoever has cost the least goes next, so a faulty one that answers
-/// just in time gets one turn more than its share at most.
+/// The time that each source has used in one repair. The source that has used the least goes next, so a faulty one that
+/// answers just in time gets at most one turn more than its share.
 struct TimeShares(Vec<Duration>);
 
 impl TimeShares {
@@ -224,7 +227,8 @@ impl TimeShares {
     }
 }
 
-/// The hash of the block before `from`, and those of the blocks from there to a trusted one, by the source's headers.
+/// Fetches the headers from block `from` to the trusted block `top`, and checks their links. Returns the hash of the
+/// block before `from`, and the hashes of the fetched headers.
 pub(crate) async fn hashes_of(source: &Source, from: u64, top: Tip) -> anyhow::Result<(Bytes, Vec<[u8; 32]>)> {
     let seek = Seek::range(from, top.number).with_content(Content::HeadersWithSignatures);
     let mut blocks = source.open(seek, ANSWER_TIMEOUT).await?;
@@ -241,7 +245,7 @@ pub(crate) async fn hashes_of(source: &Source, from: u64, top: Tip) -> anyhow::R
     Ok((before.unwrap_or_default(), hashes))
 }
 
-/// The chain before these lost blocks, and the hash of the last of them. Reads files.
+/// The verified chain that precedes a range of lost blocks, and the header hash of the last lost block. Reads files.
 pub(crate) fn ends_of(ledger: &Ledger, run: &Range<u64>) -> anyhow::Result<(VerifiedChain, [u8; 32])> {
     let lowest = ledger.lost().iter().find(|lost| lost.contains(&run.start)).map_or(run.start, |lost| lost.start);
     let mut chain = VerifiedChain::below(ledger, lowest).context("the blocks before it cannot be read")?;
@@ -249,7 +253,8 @@ pub(crate) fn ends_of(ledger: &Ledger, run: &Range<u64>) -> anyhow::Result<(Veri
     Ok((chain, ledger.header_hash(run.end - 1)?.context("the block behind it cannot be read")?))
 }
 
-/// The next block with the signatures that count, if it has this hash and a peer would take it.
+/// Verifies the chain's next block as a peer does, and checks that it has this header hash. Returns it encoded, with
+/// only the signatures that count.
 pub(crate) fn verify(
     chain: &mut VerifiedChain,
     id: &ChannelId,
@@ -260,7 +265,8 @@ pub(crate) fn verify(
     ensure!(verified.hash() == hash, "it is not the block of its header");
     let number = chain.next();
     if number > 0 {
-        // No hash covers this number, and under some policies one faulty node signs alone.
+        // Check the index of the last config block: no hash covers it, and under some policies one faulty node signs
+        // alone.
         let expected = if verified.config().is_some() { number } else { chain.config_block() };
         ensure!(last_config_index(block)? == expected, "it does not name block {expected} as its config block");
     }
@@ -292,7 +298,8 @@ async fn gather(
     Ok(kept)
 }
 
-/// The configuration that names the orderers to ask. Reads files.
+/// The newest configuration that can be read from a damaged ledger. It names the orderers to ask for a repair. Reads
+/// files.
 fn newest_intact_config(ledger: &Ledger) -> Option<ChannelConfig> {
     let mut below = ledger.height();
     loop {
@@ -304,7 +311,7 @@ fn newest_intact_config(ledger: &Ledger) -> Option<ChannelConfig> {
     }
 }
 
-/// Bounds the memory for fetched blocks, however many ledgers are damaged.
+/// Lets one repair fetch blocks at a time, which bounds their memory however many ledgers are damaged.
 static ONE_AT_A_TIME: Semaphore = Semaphore::const_new(1);
 
 /// After so long a repair stores what it has, and lets another source or another channel have a turn.

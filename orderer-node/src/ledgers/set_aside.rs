@@ -14,7 +14,7 @@ use crate::life_lock::deadline::Deadline;
 use crate::tasks::spawn_blocking;
 
 impl Ledgers {
-    /// The folders of the ledgers that were set aside. Reads a folder.
+    /// The folders of the ledgers of removed channels, which stay until the operator discards them. Reads a folder.
     pub(crate) fn folders_set_aside(&self) -> Vec<String> {
         self.list_set_aside().unwrap_or_default().iter().map(|(_, folder)| folder.display().to_string()).collect()
     }
@@ -39,7 +39,8 @@ impl Ledgers {
         Ok(report.join("\n"))
     }
 
-    /// Each folder `<channel>.<number>`, with its channel. A name may itself end with a dot and digits.
+    /// Lists the folders `<channel>.<number>` in `set-aside`, each with its channel. Only the last number is split off,
+    /// because a channel name may itself end with a dot and digits.
     fn list_set_aside(&self) -> anyhow::Result<Vec<(ChannelId, PathBuf)>> {
         let all = self.data_dir.join(SET_ASIDE);
         let ledger = |name: String| {

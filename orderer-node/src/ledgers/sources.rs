@@ -23,11 +23,11 @@ use tokio::time::timeout;
 use crate::client::{ClientError, DeliverClient, Endpoint, EnvelopeFactory, Seek, Server};
 use crate::data_folder::join_block::group_of;
 
-/// Who this node is towards the orderers that it pulls blocks from.
+/// The identities and routes with which this node pulls blocks from other orderers.
 #[derive(Clone, Debug)]
 pub(crate) struct Puller {
     identity: Arc<SigningIdentity>,
-    /// Are the consenters among its sources, beside the endpoints? One orderer may then answer at two addresses.
+    /// Are the consenters asked too, beside the endpoints? One orderer may then answer at two addresses.
     asks_consenters: bool,
     /// The address to dial in place of each address that channels name.
     detours: Arc<BTreeMap<String, String>>,
@@ -41,27 +41,29 @@ pub(crate) struct Puller {
 pub(crate) struct Source {
     address: String,
     server: Server,
-    /// The routes to it, each with the signer of requests that are bound to it.
+    /// The ways to connect to the address, in the order in which they are tried. Each has a signer whose requests are
+    /// bound to its TLS certificate.
     routes: Vec<(Endpoint, EnvelopeFactory)>,
-    /// Has the use of a later route been logged, for any source?
+    /// Has it been logged, for any source, that the first way to connect failed and a fallback was used?
     has_fallen_back: Arc<AtomicBool>,
 }
 
 /// Why a request to a source has no answer.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum OpenError {
-    /// The connection stands. Fabric's orderer sends not even the headers of its response until it has a block.
+    /// The source is connected but has not answered in time. Fabric's orderer sends not even the headers of its
+    /// response until it has a block.
     #[error("no block for {} s", .0.as_secs())]
     Silent(Duration),
-    /// Every route has failed. The text has the error of each.
+    /// Every way to connect has failed. The text has the error of each.
     #[error("{0}")]
     Failed(String),
 }
 
 impl Puller {
     /// Connects as Fabric's orderer does: over TLS, with the cluster's client certificate. Where that fails, it
-    /// connects as its own listener is set up, with the `server` certificate or in the clear: networks of the first
-    /// release may accept nothing else. Blocks are verified however they come.
+    /// connects as its own listener is set up, with the `server` certificate or in the clear: networks of release 0.1.0
+    /// may accept nothing else. Blocks are verified however they come.
     pub(crate) fn new(identity: Arc<SigningIdentity>, client: &TlsIdentity, server: Option<&TlsIdentity>) -> Self {
         let mut transports = vec![Some(client.clone())];
         if server.is_none_or(|server| server.certificate() != client.certificate()) {
@@ -80,7 +82,8 @@ impl Puller {
         Self { asks_consenters: true, ..self }
     }
 
-    /// Does a correct orderer have this block 0? For one whose data no hash covers.
+    /// Do so many orderers have this genesis block that one of them is correct? This is for a genesis block whose data
+    /// no hash covers.
     pub(crate) async fn confirms_genesis(&self, config: &ChannelConfig, genesis: &Block) -> bool {
         let sources = self.endpoints_and_consenters(config);
         let answers = join_all(sources.iter().map(|source| source.has_genesis(genesis))).await;
@@ -89,12 +92,13 @@ impl Puller {
         witnesses(config).is_ok_and(|witnesses| witnesses.include_correct(agreeing))
     }
 
-    /// Whom it usually asks.
+    /// The sources that are asked by default: the channel's endpoints, and its consenters if
+    /// [`Self::asking_consenters`] was called.
     pub(crate) fn sources(&self, config: &ChannelConfig) -> Vec<Source> {
         if self.asks_consenters { self.endpoints_and_consenters(config) } else { self.endpoints(config) }
     }
 
-    /// The endpoints alone may stand for too few consenters.
+    /// The channel's endpoints and consenters, each address once. The endpoints alone may lead to too few consenters.
     pub(crate) fn endpoints_and_consenters(&self, config: &ChannelConfig) -> Vec<Source> {
         let (mut sources, mut consenters) = (self.endpoints(config), self.consenters(config));
         consenters.retain(|consenter| sources.iter().all(|source| source.address != consenter.address));
@@ -108,8 +112,8 @@ impl Puller {
         addresses.map(|address| self.source(&address, config, |msp_id| config.is_orderer_msp(msp_id))).collect()
     }
 
-    /// Every address that a configuration names for clients, with the TLS authorities of the organisations that list it.
-    /// Several may list one load balancer, which is still one source.
+    /// Every address that a configuration names for clients, with the TLS authorities of the organisations that list
+    /// it. Several may list one load balancer, which is still one source.
     pub(crate) fn endpoints(&self, config: &ChannelConfig) -> Vec<Source> {
         let organizations = || config.orderer_organizations().values();
         let source = |address: &String| {
@@ -124,11 +128,12 @@ impl Puller {
         addresses.map(source).collect()
     }
 
-    /// One address, whose TLS certificate is of an organisation with a trusted MSP ID.
+    /// A source at this address. Its TLS certificate must come from an organisation whose MSP ID `is_trusted` accepts.
     pub(crate) fn source(&self, address: &str, config: &ChannelConfig, is_trusted: impl Fn(&str) -> bool) -> Source {
         let dialled = self.detours.get(address).map_or(address, String::as_str);
         let route = |transport: &Option<TlsIdentity>| {
-            // The source may lack a quorum until this node has its blocks.
+            // Mark the requests as best effort, so that a source answers even without a quorum. It may lack one until
+            // this node has its blocks.
             let asker = EnvelopeFactory::new(config.channel_id().clone(), self.identity.current()).best_effort();
             let Some(identity) = &transport.as_ref().map(TlsIdentity::current) else {
                 return Some((Endpoint::tcp(address).via(dialled), asker));
@@ -157,7 +162,7 @@ impl Source {
         Self { address, server, routes: vec![(endpoint, asker)], has_fallen_back: Arc::default() }
     }
 
-    /// The same address as that of a peer.
+    /// Treats this address as a peer's instead of an orderer's.
     pub(crate) fn of_peer(self) -> Self {
         Self { server: Server::Peer, ..self }
     }
@@ -185,7 +190,7 @@ impl Source {
                     self.log_fallback(&errors);
                     return Ok(blocks);
                 }
-                // No other route mends our signing key.
+                // Our signing key has failed, so trying another route is pointless.
                 Err(ClientError::Material(why)) => return Err(OpenError::Failed(why)),
                 Err(error) => errors.push(error.to_string()),
             }
@@ -198,18 +203,20 @@ impl Source {
 
     /// Broadcasts a new envelope with this data to the source. Returns the envelope and the route that it took.
     pub(crate) async fn broadcast(&self, data: &[u8]) -> anyhow::Result<(Bytes, &Endpoint)> {
-        // A transaction that does not parse would end the event streams of applications at the peers.
+        // Use the type MESSAGE, because an endorser transaction that does not parse would end the event streams of
+        // applications at the peers.
         let (envelope, endpoint, answer) = self.offer(HeaderType::Message, data).await?;
         ensure!(answer.status() == Status::Success, "{}: {}", answer.status().as_str_name(), answer.info);
         Ok((envelope, endpoint))
     }
 
-    /// Asks with an envelope that every orderer refuses, so that no block is written. One that does not serve the channel
-    /// then answers with another status, but tells its reason only for a valid envelope.
+    /// Finds out whether the orderer reports a lack of votes. It first sends an envelope that every orderer refuses, so
+    /// that no block is written. An orderer that does not serve the channel answers that with another status, but gives
+    /// its reason only for a valid envelope, which is sent next.
     pub(crate) async fn testimony(&self) -> anyhow::Result<Testimony> {
         let (_, _, answer) = self.offer(HeaderType::Config, b"orderer restore").await?;
         Ok(match answer.status() {
-            // These words are Fabric's, and all that tells this answer from the one for an unknown channel.
+            // Only Fabric's wording tells this refusal from the BAD_REQUEST for an unknown channel.
             Status::BadRequest if answer.info.contains("cannot be processed directly") => Testimony::NoComplaint,
             Status::ServiceUnavailable => {
                 let (_, _, answer) = self.offer(HeaderType::Message, b"orderer restore").await?;
@@ -256,8 +263,9 @@ pub(crate) fn has_status(error: &anyhow::Error, wanted: Status) -> bool {
     matches!(error.downcast_ref(), Some(ClientError::Status { status, .. }) if status == wanted.as_str_name())
 }
 
-/// The answers at the consenters' own addresses, if they are to replace the `usual` ones: the endpoints may be for
-/// clients alone. With both, a faulty orderer would count twice. `answering` names those who have answered.
+/// Asks the consenters directly if too few of the `usual` sources have answered, since endpoints may be for clients
+/// alone. Returns the `direct` answers if they are better. The two are never merged, or a faulty orderer would count
+/// twice. `answering` lists the addresses that have answered.
 pub(crate) async fn better_answers<A>(
     config: &ChannelConfig,
     usual: &A,
@@ -293,7 +301,8 @@ impl Heard {
     }
 }
 
-/// Which consenters stand behind which sources.
+/// Maps a channel's endpoint and consenter addresses to its consenters, to tell whether a set of sources includes a
+/// correct orderer.
 pub(crate) fn witnesses(config: &ChannelConfig) -> anyhow::Result<ConsenterAddresses> {
     let group = group_of(config).map_err(anyhow::Error::msg)?;
     let consenters = group.consenters().iter().map(|it| (it.host.clone(), it.msp_id.clone())).collect();

@@ -8,7 +8,8 @@ use fabric_proto::msp::SerializedIdentity;
 use frontend_shim::identity::signing::SigningIdentity;
 use prost::Message as _;
 
-/// States, as JSON, that this node has dropped the blocks up to `last`. A token blocks the thread.
+/// Signs a JSON statement that this node has dropped the blocks up to `last`. Blocks the thread if the key is in an
+/// HSM.
 ///
 /// The signed text is printable, so it is neither an envelope's payload nor what a block signature covers.
 pub(crate) fn sign(identity: &SigningIdentity, channel: &ChannelId, last: Tip) -> anyhow::Result<Vec<u8>> {

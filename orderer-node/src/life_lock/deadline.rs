@@ -13,12 +13,13 @@ use crate::life_lock::{Held, LifeLock, REMEDY, Work};
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Deadline {
     Never,
-    /// The deadline of a request that came at this time, and whose sender waits for the answer.
+    /// The deadline counts from this time, when a request came whose sender waits for the answer.
     AfterRequestAt(Instant),
 }
 
 impl Deadline {
-    /// Waits for the turn. A change that does not get it is dropped, so that it cannot take effect hours later.
+    /// Takes the lock on the node's changes. A change that does not get it in time is dropped, so that it cannot take
+    /// effect hours later.
     pub(crate) async fn lock<T>(self, life: &LifeLock<T>, work: Work) -> Result<Held<T>, String> {
         self.wait(TURN_WAIT_MAX, life.hold(work)).await.ok_or_else(|| {
             let (seconds, advice) = (TURN_WAIT_MAX.as_secs(), advice(life));
@@ -26,8 +27,8 @@ impl Deadline {
         })
     }
 
-    /// Waits for the end of a change. One that takes longer goes on, so that nothing is left half done. `look` tells
-    /// the operator how to see its outcome then.
+    /// Waits for a change to finish. After the deadline the change goes on, so that nothing is left half done, and the
+    /// error tells the operator to `look` for its outcome.
     pub(crate) async fn outcome<T, L>(
         self,
         life: &LifeLock<L>,
@@ -53,10 +54,12 @@ fn advice<T>(life: &LifeLock<T>) -> String {
     life.work().map_or_else(|| REMEDY.to_owned(), |work| format!("{work}: {REMEDY}"))
 }
 
-/// Long, because a healthy node may replay the journal of a group in one turn.
+/// How long a request waits for the lock on changes. It is long, because a healthy node may replay a group's journal
+/// while it holds the lock.
 const TURN_WAIT_MAX: Duration = Duration::from_secs(90);
 
-/// Ends before the HTTP server gives up on the request.
+/// How long a request waits for its change to finish. It is shorter than the HTTP server's timeout, so the caller
+/// learns the cause.
 const OUTCOME_WAIT_MAX: Duration = Duration::from_secs(100);
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! The lock that serialises all changes of a node, and knows what its holder does.
+//! The lock that serialises all changes of a node's channels and groups, and records what its holder is doing.
 //!
 //! Work that waits for a disk or a token under it holds up the changes of all channels. Nobody gets the lock without
 //! naming the work, so the node can always say what they wait for.
@@ -25,7 +25,7 @@ pub(crate) struct LifeLock<T = Life> {
     current: Arc<ArcSwapOption<Begun>>,
 }
 
-/// The lock, until this is dropped.
+/// The guard of the lock on the node's changes. Dropping it releases the lock.
 pub(crate) struct Held<T = Life> {
     life: OwnedMutexGuard<T>,
     current: Arc<ArcSwapOption<Begun>>,
@@ -56,7 +56,7 @@ impl<T> LifeLock<T> {
         held
     }
 
-    /// What the holder does, and for how long.
+    /// Describes what the lock's holder is doing, and for how long it has done so.
     pub(crate) fn work(&self) -> Option<String> {
         self.current.load_full().map(|begun| begun.to_string())
     }
@@ -71,7 +71,8 @@ impl<T> LifeLock<T> {
     }
 }
 
-/// Logs each work that lasts too long, and its end, for as long as there is the lock.
+/// Logs a warning when one operation holds the lock on changes for too long, and again when it ends. Runs until the
+/// lock is dropped.
 pub(crate) async fn log_hold_ups(lock: Weak<LifeLock>) {
     let mut logged = None;
     while let Some(overdue) = lock.upgrade().map(|lock| lock.overdue()) {
@@ -88,7 +89,7 @@ pub(crate) async fn log_hold_ups(lock: Weak<LifeLock>) {
 }
 
 impl<T> Held<T> {
-    /// The holder goes on to other work.
+    /// Records that the lock's holder has begun other work, and restarts the timing.
     pub(crate) fn begin(&self, work: Work) {
         begin_start_step(&work);
         self.current.store(Some(Arc::new(Begun { work, at: Instant::now() })));

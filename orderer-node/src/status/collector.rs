@@ -27,11 +27,11 @@ use crate::ledgers::Ledgers;
 use crate::runtime::hangs::hung_disk;
 use crate::warning::Warning;
 
-/// Where a status report comes from. Holding this keeps the listeners alive.
+/// The parts of a running process from which its status report is collected. Holding this keeps the listeners alive.
 pub(crate) struct NodeStatus {
     /// The channels that clients see.
     pub(crate) channels: Channels,
-    /// What the client side counts.
+    /// The counters of Broadcast, Deliver and client connections.
     pub(crate) counters: Arc<Counters>,
     pub(crate) health: Arc<Health>,
     pub(crate) ledgers: Arc<Ledgers>,
@@ -102,7 +102,8 @@ impl NodeStatus {
         }
     }
 
-    /// Reads the frontends under the lock, or an older reading could bring back a frontend that has ended.
+    /// Updates and returns the counters of all frontends. They are read under the history's lock, or an older reading
+    /// could bring back a frontend that has ended.
     fn frontend_history(&self) -> FrontendHistory {
         let mut history = self.frontend_history.lock().unwrap_or_else(PoisonError::into_inner);
         history.note(self.health.hosting.frontends().iter().map(|it| (it.id(), it.counters())).collect());
@@ -114,7 +115,8 @@ impl NodeStatus {
         self.ledgers.write_fault().filter(|_| self.channels.room().lack().is_none())
     }
 
-    /// Overrides also apply to the endpoints from which blocks are pulled, and to the members of former groups.
+    /// The address overrides that match no address in use. Endpoints from which blocks are pulled count as in use, and
+    /// so do the members of former groups.
     fn unmatched_overrides(&self, groups: &[Arc<HostedGroup>]) -> Vec<String> {
         let mut unmatched: Vec<_> = self.health.hosting.address_overrides().keys().cloned().collect();
         if unmatched.is_empty() {

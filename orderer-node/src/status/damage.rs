@@ -37,7 +37,8 @@ impl DiskDamage {
             }
             _ => None,
         };
-        // A ledger may wait for its disk, and must not keep these locks meanwhile.
+        // Copy the channel table and the list of ledgers first. Asking a ledger may wait for its disk, and their locks
+        // must not be held meanwhile.
         let entries: Vec<_> = table.entries().iter().map(|(id, entry)| (id.clone(), unopened(id, entry))).collect();
         let open = ledgers.open_ledgers.all().clone();
         entries.into_iter().filter_map(move |(id, unopened)| {

@@ -8,11 +8,12 @@ use std::collections::BTreeMap;
 use frontend_shim::links::counters::FrontendCounters;
 use mod_smart::FrontendId;
 
-/// The frontends as they were last seen.
+/// The last counters of each running frontend, and the sums of those that have ended.
 #[derive(Clone, Debug, Default)]
 pub struct FrontendHistory {
     numbers: BTreeMap<FrontendId, usize>,
-    /// The running frontends, by their numbers. A new frontend takes the lowest that is free, which bounds the labels.
+    /// The running frontends, indexed by the number in their metric label. A new frontend takes the lowest free number,
+    /// which bounds the labels.
     running: Vec<Option<FrontendCounters>>,
     /// The sums of the frontends that have ended.
     ended: FrontendCounters,
@@ -43,12 +44,13 @@ impl FrontendHistory {
         self.running.iter().enumerate().filter_map(|(number, counters)| Some((number, counters.as_ref()?)))
     }
 
-    /// A figure of all frontends together.
+    /// The sum of one counter over all frontends, including those that have ended.
     pub(crate) fn total(&self, figure: fn(&FrontendCounters) -> u64) -> u64 {
         self.running.iter().flatten().chain([&self.ended]).map(figure).sum()
     }
 
-    /// The pattern names every field, so that a new counter cannot be forgotten.
+    /// Adds an ended frontend's counters to the sums. Every field is named here, so that a new counter cannot be
+    /// forgotten.
     fn add_ended(&mut self, last: &FrontendCounters) {
         let FrontendCounters {
             requests_in_flight: _,

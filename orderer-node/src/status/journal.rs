@@ -4,22 +4,22 @@ use serde::Serialize;
 
 use crate::groups::group::GroupHandle;
 
-/// Figures of one journal.
+/// The counters of one group's journal.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct JournalReport {
     /// Commits that wrote something.
     pub commits: u64,
-    /// Syncs.
+    /// How often the journal was synced to the disk.
     pub syncs: u64,
-    /// Records.
+    /// The records written to the journal.
     pub records: u64,
-    /// Bytes, frames included.
+    /// The bytes written to the journal, including the framing of records.
     pub bytes: u64,
     /// How long the last sync took, in microseconds.
     pub sync_last_us: u128,
     /// How long all syncs took together, in microseconds.
     pub sync_total_us: u128,
-    /// Damage met while records or checkpoints were read for other replicas.
+    /// How often damage was found while journal records or checkpoints were read for other replicas.
     pub damage: u64,
     #[serde(rename = "damage_last")]
     pub last_damage_message: Option<String>,

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::groups::hosting::HostedGroup;
 
-/// Section `levels` holds one for each running group.
+/// The level of one group and its members' consents. The status section `levels` holds one for each running group.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct LevelReport {
     /// The group's id, hexadecimal.
@@ -18,14 +18,14 @@ pub struct LevelReport {
     members: Vec<MemberLevels>,
 }
 
-/// A field is missing if the member has not announced it.
+/// What one member has announced about its release and levels. A field is `None` if the member has not announced it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct MemberLevels {
     id: u32,
     highest: Option<u16>,
     consented: Option<u16>,
     release: Option<String>,
-    /// A number that must be equal there and here.
+    /// Describes a number that must be equal on all members, but differs between this member and this node.
     differs: Option<String>,
     #[serde(default)]
     is_away: bool,
@@ -61,7 +61,8 @@ impl std::fmt::Display for LevelReport {
             Some(format!("node {} ({why})", member.id))
         };
         let lacking: Vec<_> = self.members.iter().filter_map(lacks).collect();
-        // A group that has been raised waits for nothing until some operator wants more.
+        // Once a group is above level 1, say whom the next level waits for only if some member has consented to a
+        // higher one.
         let is_wanted = self.level == 1 || self.members.iter().any(|member| member.consented > Some(self.level));
         if self.level < self.highest && is_wanted && !lacking.is_empty() {
             write!(f, "; level {} waits for {}", self.level + 1, lacking.join(", "))?;

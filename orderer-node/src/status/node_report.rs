@@ -48,19 +48,21 @@ pub struct NodeReport {
     pub warnings: Vec<Warning>,
     /// Names a file that hangs or cannot be written, or a folder that the process cannot examine.
     pub disk_fault: Option<String>,
-    /// The work for which all joins, removals and moves have had to wait too long.
+    /// A warning if one operation has held the lock on changes for too long, so that all joins, removals and moves
+    /// wait.
     pub hold_up: Option<String>,
     /// None if the program does not count its panics.
     pub panics: Option<Panics>,
     pub pruned: Vec<PrunedReport>,
-    /// The folders of the ledgers that were set aside. They are no warnings, because every removal leaves one.
+    /// The folders that hold the ledgers of removed channels. They are not warnings, because every removal leaves one.
     pub set_aside: Vec<String>,
     pub damage: Vec<DiskDamage>,
     /// The address that is dialled in place of each address that channels name.
     pub address_overrides: BTreeMap<String, String>,
-    /// The overrides without effect. They are no warnings, because one may be meant for a consenter to come.
+    /// The address overrides that match no address in use. They are not warnings, because one may be meant for a future
+    /// consenter.
     pub unmatched_overrides: Vec<String>,
-    /// What clients do, by channel.
+    /// The clients' Broadcast and Deliver traffic, by channel.
     pub traffic: Vec<TrafficSnapshot>,
     /// How many connections of clients each limit has refused.
     pub refused_connections: BTreeMap<&'static str, u64>,
@@ -71,11 +73,11 @@ pub struct NodeReport {
     /// The groups that order no channel of this node any more, by the first digits of their ids. It does not matter
     /// which of their members are up.
     pub resting: Vec<String>,
-    /// The resting groups that do not run at present.
+    /// The groups without channels that are suspended at present.
     pub ended_groups: Vec<String>,
-    /// What waits on the disk for the new groups of channels that moved.
+    /// The envelopes that wait on the disk to be resubmitted to the new groups of channels that moved.
     pub left_over: Vec<LeftOverReport>,
-    /// The links of other nodes that were refused.
+    /// The counters of incoming links from other nodes, including the refused ones.
     pub mesh_door: MeshAcceptorCounters,
     /// The frontends that have channels or belong to a running group.
     pub frontends: Vec<FrontendCounters>,
@@ -88,14 +90,14 @@ pub struct NodeReport {
     pub hashed_bytes: u64,
 }
 
-/// Spooled envelopes of a moved channel that its new group does not accept yet.
+/// The envelopes of a moved channel that wait on the disk, because its new group does not accept them yet.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct LeftOverReport {
-    /// The group, by the first digits of its id.
+    /// The former group that holds the envelopes, by the first digits of its id.
     pub group: String,
     /// The channel's name.
     pub channel: String,
-    /// Ordered commands whose envelopes wait.
+    /// How many ordered commands have envelopes that wait for resubmission.
     pub commands: usize,
 }
 
@@ -123,14 +125,14 @@ impl PrunedReport {
     }
 }
 
-/// What is told about one group.
+/// The status of one running group.
 #[derive(Clone, Debug)]
 pub struct GroupReport {
     /// The status of its replica.
     pub ordering: OrderingReport,
-    /// What was executed.
+    /// The counts of executed decisions, blocks and envelopes.
     pub execution: ApplicationCounts,
-    /// The links, by peer.
+    /// The counters of the link to each other member.
     pub mesh: Vec<PeerCounters>,
     /// The group's journal.
     pub journal: JournalReport,

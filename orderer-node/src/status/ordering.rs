@@ -18,11 +18,11 @@ use crate::groups::hosting::HostedGroup;
 pub struct OrderingReport {
     /// The group's id, hexadecimal.
     pub group: String,
-    /// The channels it orders, as far as they are joined here.
+    /// The channels that the group orders, as far as they are joined here.
     pub channels: Vec<String>,
     /// This node's replica number in the group.
     pub replica: u16,
-    /// How many replicas it has.
+    /// How many replicas the group has.
     pub replicas: usize,
     /// The shared settings in force.
     pub settings: GroupSettings,
@@ -38,15 +38,15 @@ pub struct OrderingReport {
     pub regency_change: Option<RegencyChangeReport>,
     /// Regencies that began since the node started, by reason.
     pub regency_changes: BTreeMap<String, u64>,
-    /// Does our replica stay silent until the others have repaired it, because its disk was lost?
+    /// Is our replica non-voting, because it has lost its journal or is new, until the others readmit it?
     pub is_silent: bool,
-    /// Is the replica taking over a state, because its log no longer leads to the state of the others?
+    /// Is the replica fetching a checkpoint from the others, because it cannot catch up decision by decision?
     pub is_transferring: bool,
     /// The replica number of the leader.
     pub leader: u16,
     /// The last instance delivered here.
     pub delivered: u64,
-    /// How long ago that was, in milliseconds; none if it was before the node started.
+    /// How long ago the last instance was delivered, in milliseconds. `None` if that was before the node started.
     pub progress_age_ms: Option<u64>,
     /// The newest checkpoint that is durable here.
     pub checkpoint: Option<u64>,
@@ -58,13 +58,13 @@ pub struct OrderingReport {
     pub pending_requests: usize,
     /// The bytes of the pending requests.
     pub pending_bytes: usize,
-    /// How long the one that waits longest has waited, in milliseconds.
+    /// How long the oldest pending request has waited, in milliseconds.
     pub pending_age_ms: Option<u64>,
     /// Open frontend sessions.
     pub sessions: usize,
     /// Requests refused before they reached the replica.
     pub requests_refused: u64,
-    /// Misbehaviour seen.
+    /// The protocol violations that this node has seen, by replica and kind.
     pub misbehaviour: Vec<MisbehaviourReport>,
 }
 
@@ -82,9 +82,9 @@ pub struct MemberReport {
     pub is_us: bool,
     /// Is the member linked with this node in both directions?
     pub is_linked: bool,
-    /// Votes of it that arrived here.
+    /// How many of the member's votes have arrived here.
     pub votes: u64,
-    /// How long after the first votes of their rounds they came, in microseconds, all together.
+    /// The total time by which the member's votes arrived after the first vote of their round, in microseconds.
     pub vote_delay_us: u64,
 }
 
@@ -162,7 +162,8 @@ impl OrderingReport {
     }
 }
 
-/// The consenters of a channel of the group are its members, in this order.
+/// Describes the group's members from the configuration of one of its channels, whose consenters are the members in
+/// replica order.
 fn members(status: &HostedGroup, channel: &str, channels: &Channels, links: &[PeerCounters]) -> Vec<MemberReport> {
     let Some(channel) = channels.find(channel) else { return Vec::new() };
     let config = channel.config();

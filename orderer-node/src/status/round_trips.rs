@@ -7,12 +7,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::groups::hosting::HostedGroup;
 
-/// Section [`Self::SECTION`] holds one for each running group.
+/// The round-trip times from this node to the members of one group. Section [`Self::SECTION`] holds one for each
+/// running group.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct RoundTripReport {
     /// The group's id, hexadecimal.
     pub group: String,
-    /// The channels that it orders here.
+    /// The group's channels that are joined here.
     pub channels: Vec<String>,
     /// This node's consenter id.
     pub from: u32,

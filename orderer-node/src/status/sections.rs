@@ -114,8 +114,8 @@ impl NodeReport {
         self.is_frontend && self.services.is_empty()
     }
 
-    /// What makes `/healthz` on the status socket fail. Probes of a frontend's socket have nothing else to go by, so a
-    /// frontend also complains of each channel that it does not serve.
+    /// The problems that make `/healthz` on the status socket fail. Probes of a standalone frontend have nothing else
+    /// to go by, so a frontend also lists each channel that it does not serve.
     fn complaints(&self) -> Vec<String> {
         let mut complaints = Vec::new();
         if self.is_frontend {
@@ -140,7 +140,8 @@ impl NodeReport {
 struct Sections<'a>(&'a mut BTreeMap<String, serde_json::Value>);
 
 impl Sections<'_> {
-    /// A section that cannot be written as JSON is left out: a report must not fail for one part of it.
+    /// Adds a section to the status report. One that cannot be written as JSON is left out, so that one part does not
+    /// fail the whole report.
     fn add(&mut self, name: &str, value: impl Serialize) {
         if let Ok(value) = serde_json::to_value(value) {
             self.0.insert(name.to_owned(), value);

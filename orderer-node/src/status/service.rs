@@ -1,4 +1,4 @@
-//! The section of the status report that says what the node does for each channel.
+//! The section of the status report that says whether the node serves each channel.
 
 use channel_life::serving::{Need, Reason, Verdict};
 use frontend_shim::status::StatusReport;
@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::health::serving::Service;
 
-/// The verdict on one channel (docs/monitoring.md#serving).
+/// Whether this node serves one channel, and if not, why (docs/monitoring.md#serving).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ServiceReport {
@@ -70,7 +70,8 @@ impl ServiceState {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PeerAheadReport {
     pub(crate) warning: String,
-    /// See [`channel_life::serving::PeerAhead::is_grave`].
+    /// Is the claim credible enough that `orderer check` must send nothing? See
+    /// [`channel_life::serving::PeerAhead::is_grave`].
     pub(crate) is_grave: bool,
 }
 
@@ -94,12 +95,13 @@ impl ServiceReport {
         }
     }
 
-    /// The verdicts in the JSON of a report, in the order of the channels' names. None if the section is missing.
+    /// Reads each channel's serving state from a JSON status report, in the order of the channels' names. `None` if the
+    /// section is missing.
     pub(crate) fn all_in(report: &StatusReport) -> Option<Vec<Self>> {
         Vec::deserialize(report.sections.get(Self::SECTION)?).ok()
     }
 
-    /// The cause with its remedy, unless the node does its work.
+    /// Why the node does not serve or follow the channel, with the remedy. `None` if nothing is wrong.
     pub(crate) fn explanation(&self) -> Option<String> {
         Some(format!("{}. {}", self.cause.as_ref()?, self.remedy.as_ref()?))
     }

@@ -25,8 +25,8 @@ pub fn status_socket(config: &Config) -> PathBuf {
     config.sockets.status.clone().or_else(noted).unwrap_or_else(|| default_socket(config))
 }
 
-/// A node that serves its status elsewhere writes the path here, since only its supervisor may know the setting. A link
-/// would break backups that follow links.
+/// The file in which a node records the path of its status socket if that is not the default, since only its supervisor
+/// may know the setting. A symbolic link would break backups that follow links.
 pub(crate) fn socket_note(config: &Config) -> PathBuf {
     config.data_dir.join("status.path")
 }
@@ -35,7 +35,8 @@ pub(crate) fn default_socket(config: &Config) -> PathBuf {
     config.data_dir.join("status.sock")
 }
 
-/// A name for a Unix socket, whose own path may be too long for an address. It lasts as long as this value.
+/// A path to a Unix socket that fits into a socket address, even if the real path is too long. It is valid as long as
+/// this value lives.
 pub(crate) struct ShortPath {
     path: PathBuf,
     _folder: Option<File>,
@@ -56,5 +57,5 @@ impl ShortPath {
     }
 }
 
-/// See unix(7).
+/// The longest path in a Unix socket address. See unix(7).
 const ADDRESS_BYTES_MAX: usize = 107;

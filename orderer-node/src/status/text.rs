@@ -18,7 +18,7 @@ use super::sections::{ADDRESS_OVERRIDES, CertificateEnd, Component, SET_ASIDE, U
 use super::service::ServiceReport;
 use crate::disk_space::DiskSpace;
 
-/// What of the section `block_catch_up` is shown.
+/// The part of the status section `block_catch_up` that the text shows.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct CatchUp {
@@ -33,7 +33,7 @@ struct MissingBlocks {
     to: u64,
 }
 
-/// The report of a node, or of a frontend in a process of its own, in lines.
+/// Formats the status report of a node or a standalone frontend for a terminal.
 #[must_use]
 pub fn text(report: &StatusReport) -> String {
     let mut out = format!("version {}\n", report.version);
@@ -103,7 +103,8 @@ pub(crate) fn levels_text(report: &StatusReport) -> String {
     if out.is_empty() { "no group runs here\n".to_owned() } else { out }
 }
 
-/// What is not as it should be comes first; what is well is one line.
+/// Prints readiness, traces, the audit log, expiring certificates, disk space and address overrides. Problems come
+/// first.
 fn show_surroundings(out: &mut String, report: &StatusReport) {
     for part in section::<Component>(report, "readiness") {
         for reason in &part.reasons {
@@ -171,7 +172,8 @@ fn show_channels(out: &mut String, report: &StatusReport) {
         let waiting = channel.height.saturating_sub(channel.certified_height);
         let waiting = if waiting > 0 { format!(", {waiting} more not certified yet") } else { String::new() };
         let service = services.iter().find(|service| service.channel == channel.id);
-        // Scripts look for `open`. A channel stays that without a quorum, so any other verdict takes the word's place.
+        // Scripts look for the word `open`. A channel stays open without a quorum, so print its serving state instead
+        // unless it is served.
         let is_served = service.is_some_and(ServiceReport::is_serving);
         let state = service.filter(|_| !is_served).map_or_else(|| channel.state.clone(), verdict);
         line(
@@ -243,7 +245,7 @@ fn show_catch_up(out: &mut String, catch_up: &CatchUp) {
     }
 }
 
-/// A process has one for each group.
+/// Prints one frontend's counters and its troubled sessions. A process has one frontend for each group.
 fn show_frontend(out: &mut String, frontend: &FrontendCounters) {
     let channels: Vec<&str> = frontend.channels.iter().map(|it| it.channel.as_str()).collect();
     let label =
@@ -308,13 +310,14 @@ fn called(group: &OrderingReport, replica: u16) -> String {
     }
 }
 
-/// The entries of a section that can be read. A frontend by itself has few of them.
+/// The entries of a status section, without those that cannot be parsed. A missing section gives none: a standalone
+/// frontend has few sections.
 fn section<T: DeserializeOwned>(report: &StatusReport, name: &str) -> Vec<T> {
     let entries = report.sections.get(name).and_then(serde_json::Value::as_array).into_iter().flatten();
     entries.filter_map(|entry| serde_json::from_value(entry.clone()).ok()).collect()
 }
 
-/// Certificates that end sooner are named: thirty days.
+/// The status text lists certificates that expire within this time: thirty days.
 const EXPIRY_WARNING_S: i64 = 30 * 86_400;
 
 fn duration(ms: u64) -> String {
@@ -327,7 +330,7 @@ fn duration(ms: u64) -> String {
     }
 }
 
-/// Some of the text comes from other nodes. Writing to a string cannot fail.
+/// Appends a line, made printable because some of its text comes from other nodes.
 fn line(out: &mut String, text: std::fmt::Arguments<'_>) {
     let _ = writeln!(out, "{}", printable(&text.to_string()));
 }

@@ -40,7 +40,8 @@ pub(super) fn of_refused_connection(counters: &Counters) -> Option<Warning> {
     Some(Warning { subject: Subject::Reach(None), text: format!("refused a connection {last}") })
 }
 
-/// Why connections fail, for as long as no peer has shown that the settings suit peers.
+/// Warns of repeated TLS failures of incoming connections, as long as no peer has been admitted. An admitted peer shows
+/// that the settings suit peers.
 pub(super) fn of_failed_connections(counters: &Counters, listeners: &[ListenerHandle]) -> Vec<Warning> {
     let anonymous: u64 = listeners.iter().map(ListenerHandle::anonymous_handshakes).sum();
     let (failed, why) = counters.failed_handshakes();
@@ -59,7 +60,8 @@ pub(super) fn of_peers(services: &[Service]) -> Vec<Warning> {
     let ahead = |it: &Service| Some(Warning::of_channel(&it.info.id, it.peer_ahead.as_ref()?.to_string()));
     let mut warnings: Vec<_> = services.iter().filter_map(ahead).collect();
     for service in services {
-        // Another orderer may have kept the blocks, and one organisation must not fail the checks of all.
+        // Give these warnings the subject `Reach`, which does not fail `orderer check`. Another orderer may have kept
+        // the blocks, and one organisation must not fail the checks of all.
         let subject = Subject::Reach(Some(service.info.id.to_string()));
         warnings
             .extend(service.peers_behind.iter().map(|it| Warning { subject: subject.clone(), text: it.to_string() }));
@@ -122,19 +124,23 @@ const CHECK_LISTENER: &str = "if they are from peers, check that the TLS certifi
 const LACK_CERTIFICATE: &str = "showed no TLS client certificate: if they are from peers, set peer.tls.clientAuthRequired \
                                 there, or switch General.TLS.ClientAuthRequired off";
 
-/// A peer that is shut out tries again.
+/// How many connections must have failed before the node warns. A peer that is shut out retries, so it soon reaches
+/// this number.
 const FAILURES_MIN: u64 = 3;
 
-/// Longer than the two minutes that gRPC clients wait at most before they try again.
+/// How long a refused connection stays among the warnings. This is longer than the two minutes that gRPC clients wait
+/// at most before they try again.
 const REFUSAL_SHOWN_FOR: Duration = Duration::from_secs(5 * 60);
 
 pub(super) const LINES: &str = "warnings";
 pub(super) const DETAILS: &str = "warning_details";
 
-/// Twice as many as replicas leave between two checkpoints when they back off.
+/// After this many checkpoint intervals without a stable checkpoint, the node warns. It is twice as many as replicas
+/// leave between two checkpoints when they back off.
 const INTERVALS_MAX: u64 = 64;
 
-/// An interval may have been chosen to turn checkpoints off.
+/// After this many decisions without a stable checkpoint the node warns in any case, because a huge interval may have
+/// been chosen to turn checkpoints off.
 const DECISIONS_MAX: u64 = 1_000_000;
 
 #[cfg(test)]

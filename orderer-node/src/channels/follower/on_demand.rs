@@ -1,6 +1,8 @@
-//! How a process that serves a channel pulls: only what is not pushed to it, and only with a certificate.
+//! Pulling by a process that serves a channel without a vote: it pulls only the blocks that are not pushed to it, and
+//! only with a quorum's certificate.
 //!
-//! Its peers rely on it for more than their own policy checks: on a channel of type etcdraft, one orderer alone satisfies that.
+//! Its peers rely on that check, because their own may be weak: on a channel of type etcdraft, one orderer alone
+//! satisfies BlockValidation.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -15,8 +17,9 @@ use crate::ledgers::queries::newest_of;
 use crate::ledgers::sources::{Source, witnesses};
 
 impl Follower {
-    /// Waits until blocks are wanted and some sources claim to have the next one. Returns those, each with its newest.
-    /// This process may be among the sources, and others may be as far behind, so none is waited for without a claim.
+    /// Waits until blocks are wanted and some sources claim to have the next block. Returns those sources, each with
+    /// its newest block number. The others are left out, because they may be this process itself, or be equally far
+    /// behind.
     pub(super) async fn offers(&self) -> Vec<(Source, Option<u64>)> {
         let (progress, mut pause) = (&self.progress, ASKED_AGAIN_MIN);
         loop {
@@ -24,7 +27,7 @@ impl Follower {
                 progress.is_starved.store(false, Ordering::Relaxed);
                 progress.fault.store(None);
                 pause = ASKED_AGAIN_MIN;
-                // The sender is ours.
+                // The wait cannot fail, because `progress` owns the sender.
                 _ = progress.is_wanted.subscribe().wait_for(|is_wanted| *is_wanted).await.is_ok();
             }
             let config = Arc::clone(&progress.config.borrow());
@@ -50,6 +53,7 @@ impl Follower {
     }
 }
 
-/// The least time between two queries. Each query costs a connection to every orderer.
+/// The least time between two polls for a source that has the next block. Each poll costs a connection to every
+/// orderer.
 const ASKED_AGAIN_MIN: Duration = Duration::from_secs(1);
 const ASKED_AGAIN_MAX: Duration = Duration::from_secs(8);

@@ -1,9 +1,9 @@
 //! Keeps a follower of a channel of type etcdraft from believing a single orderer.
 //!
 //! There one signature usually satisfies BlockValidation. Fabric's orderers give a block no more, so the policy must do
-//! while they write the chain. A block that one of our groups has made needs `f + 1` signers, and so does its successor:
-//! a forger would pass its block off as Fabric's. Where signers are missing, `f + 1` orderers must show the same block.
-//! That happens when a chain returns to Fabric's orderers.
+//! while they write the chain. A block that one of our groups has made needs `f + 1` signers, and so does its
+//! successor: a forger would pass its block off as Fabric's. Where signers are missing, `f + 1` orderers must show the
+//! same block. That happens when a chain returns to Fabric's orderers.
 //!
 //! A genesis block does not tell who orders the chain. The follower may reach Fabric's orderers only through one load
 //! balancer, so it also takes a block 1 of Fabric's kind that no orderer in reach disputes.
@@ -38,7 +38,8 @@ enum Answer {
 }
 
 impl Follower {
-    /// Checks the block with this number, which satisfies the policy of `config`.
+    /// On type etcdraft, checks that a pulled block which satisfies BlockValidation does not rest on the word of a
+    /// single orderer.
     pub(super) async fn check_signers(
         &self,
         config: &ChannelConfig,
@@ -64,7 +65,8 @@ impl Follower {
         Err(PullEnd::Unconfirmed(number))
     }
 
-    /// No hash covers the metadata that tells, so the administrator's copy of the join block counts, and not a source's.
+    /// Was this stored block made by this ordering service, and not by Fabric's orderers? The answer is in metadata
+    /// that no hash covers, so for the join block the administrator's copy counts, and not a source's.
     async fn is_stored_block_ours(&self, number: u64) -> Result<bool, PullEnd> {
         let (ledger, join) =
             (Arc::clone(&self.ledger), (number == self.join.number).then(|| self.join.encoded.clone()));
@@ -79,7 +81,8 @@ impl Follower {
     }
 }
 
-/// The kind of the block must be the same too, or a forger could relabel a true block and then forge the next.
+/// Asks a source whether it has the same block. Both copies must also agree on whether this service or Fabric's
+/// orderers made the block. Otherwise a forger could relabel a true block as Fabric's, and then forge the next.
 async fn ask(source: &Source, number: u64, block: &Block) -> Answer {
     let seek = Seek::range(number, number).with_content(Content::HeadersWithSignatures);
     let mut blocks = match source.open(seek, NEWEST_WAIT_MAX).await {

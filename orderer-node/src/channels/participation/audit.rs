@@ -20,7 +20,7 @@ use super::answer::CHANNELS;
 use crate::http_server::{ClientCertificate, HttpServer, Visitor};
 use crate::tasks::spawn_blocking;
 
-/// The audit log, with the channels under whose configurations the signatures of updates are verified.
+/// The audit log, and the served channels, whose configurations are needed to verify who has signed a config update.
 #[derive(Clone)]
 pub(super) struct Auditor {
     log: AuditLog,

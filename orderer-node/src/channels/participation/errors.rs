@@ -52,7 +52,7 @@ pub enum UpdateError {
     /// The channel's data could not be deleted.
     #[error("channel removal failure")]
     RemovalFailed,
-    /// Broadcast would not take the update, for the reason that the text gives.
+    /// Broadcast has refused the update, for the reason in the text.
     #[error("{0}")]
     Refused(String),
     /// The node cannot tell now, or not in time. The same request may succeed later.
@@ -86,5 +86,5 @@ pub enum FetchError {
     Unavailable(String),
 }
 
-/// The remedy for a join block of a consensus type that is not supported.
+/// The advice to the administrator when a join block has an unsupported consensus type.
 pub(crate) const JOIN_LATER: &str = "if the channel has one of them now, join with its newest config block";

@@ -30,10 +30,10 @@ pub(super) enum FormError {
     /// The body does not parse as a multipart form.
     #[error("cannot read form from request body: {0}")]
     Form(#[from] multer::Error),
-    /// The part that is asked for is missing.
+    /// The form lacks the file part of this name.
     #[error("form does not contains part key: {0}")]
     MissingPart(&'static str),
-    /// The form has more parts than the one that is asked for.
+    /// The form has other parts besides the one expected file.
     #[error("form contains too many parts")]
     TooManyParts,
 }

@@ -36,7 +36,8 @@ pub(super) fn channel_of(envelope: &Envelope) -> Result<String, UpdateEnvelopeEr
     update(payload.data).map(|update| update.channel_id).map_err(UpdateEnvelopeError::Update)
 }
 
-/// Decodes only the update's channel name. Admission decodes the rest, once it knows what that would cost.
+/// Decodes only the update's channel name. The frontend's admission checks decode the rest, once they know what that
+/// would cost.
 fn update(data: Bytes) -> Result<ConfigUpdate, prost::DecodeError> {
     ConfigUpdate::decode(ConfigUpdateEnvelope::decode(data)?.config_update)
 }

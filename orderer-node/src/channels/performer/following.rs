@@ -1,4 +1,5 @@
-//! Runs a channel's follower until it is promoted to a consenter, is misled or fails, and serves its clients meanwhile.
+//! Runs a channel's follower until this node becomes a consenter, or the follower pulls a wrong chain or fails. The
+//! channel's clients may be served meanwhile.
 
 use std::sync::Arc;
 
@@ -31,7 +32,8 @@ use crate::health::fitness;
 use crate::tasks::{spawn, spawn_blocking};
 
 impl Performer<'_> {
-    /// Serves the channel through the group of this span. Also returns the config sequence that names that group.
+    /// Serves the channel without a vote, by relaying to the group at index `at` of its consenter history. Also returns
+    /// the config sequence that names that group.
     pub(super) fn relay(&self, id: &ChannelId, at: usize) -> anyhow::Result<(Relayed, u64)> {
         let (hosting, surveyed, span) = (&self.registrar.hosting, self.surveyed(id)?, self.span(id, at)?);
         let (group, served) = (span.group(hosting.settings())?, self.registrar.serve(&span.config, &surveyed.ledger)?);
@@ -42,7 +44,8 @@ impl Performer<'_> {
         Ok((hosting.relays.attach(served, group)?, span.config.sequence()))
     }
 
-    /// The group of this span, if it has decided with this data folder under keys that this node lacks. Reads files.
+    /// The group that ordered the blocks of `span`, if this data folder holds decisions of it although this node's keys
+    /// are no member's. Reads files.
     fn group_under_other_keys(&self, span: &ConsenterSpan) -> Option<Arc<OrderingGroup>> {
         let Registrar { hosting, keys, .. } = &**self.registrar;
         let group = hosting.former_group(span).ok().filter(|group| keys.membership(group).is_none())?;
@@ -68,7 +71,8 @@ impl Performer<'_> {
             Why::Left => tracing::warn!(channel = %id, height,
                 "this node has ordered later blocks of the channel with other consenters: they are fetched from those who have them"),
         }
-        // Once the join block is stored, a later configuration is what made this node a follower.
+        // Only an onboarding node can be a consenter here. Once the join block is stored, a later configuration is what
+        // made this node a follower.
         let is_member = why == Why::Onboarding
             && group_of(&join.config).is_ok_and(|group| registrar.keys.membership(&group).is_some());
         let progress = Arc::new(Progress::new(&join).fenced(why == Why::Fenced));
@@ -134,7 +138,8 @@ async fn keep_trusting(channels: Channels, mut configs: watch::Receiver<Arc<Chan
     }
 }
 
-/// A follower is not told when the group opens a chain that was taken over. Only the blocks show it.
+/// Reports when the group has ordered its first block on a chain taken over from Fabric's orderers. Nobody tells a
+/// follower that, so it watches its ledger.
 async fn wait_until_continued(reporter: Reporter, ledger: Arc<Ledger>) {
     let mut heights = ledger.watch();
     heights.mark_changed();
@@ -150,7 +155,8 @@ async fn wait_until_continued(reporter: Reporter, ledger: Arc<Ledger>) {
     }
 }
 
-/// Two configurations that pass unseen may lead to another group of the same consenters, so that counts as a move too.
+/// Reports when a relayed channel moves to another group. A jump of two or more config sequences counts as a move too,
+/// because the unseen updates may have led to a new group of the same consenters.
 async fn wait_for_move(reporter: Reporter, relayed: Relayed, mut sequence: u64, progress: Arc<Progress>) {
     let mut sequences = relayed.channel.watch_sequence();
     loop {

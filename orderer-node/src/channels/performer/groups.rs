@@ -1,4 +1,4 @@
-//! Tells the `Life` how the groups are doing, and performs its steps on them.
+//! Reports the state of the ordering groups to the channels' state machine, `Life`, and performs its steps on them.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -16,7 +16,8 @@ use crate::groups::hosting::{HostedGroup, holds_requests};
 use crate::life_lock::Work;
 use crate::tasks::spawn;
 
-/// Gives the `Life` the state of the running groups several times a second, for as long as the registrar exists.
+/// Several times a second, reports the state of the running groups to the channels' state machine. Ends when the
+/// registrar is dropped.
 pub(crate) async fn tick(weak: Weak<Registrar>, quiescence_time: Duration) {
     let epoch = Instant::now();
     loop {
@@ -25,7 +26,7 @@ pub(crate) async fn tick(weak: Weak<Registrar>, quiescence_time: Duration) {
         let mut life = registrar.life.hold(Work::Node("looking after the running groups")).await;
         let running = registrar.hosting.list();
         running.iter().for_each(|hosted| hosted.update_quiescence());
-        // The groups are consumed here, because one that is suspended below waits until nobody holds it.
+        // Drop the group handles here: suspending a group below waits until nobody holds one.
         let states: Vec<_> = running.into_iter().map(|hosted| registrar.state_of(&hosted)).collect();
         for state in &states {
             if registrar.table.rejoins().note_progress(state)
@@ -97,7 +98,8 @@ impl Registrar {
         });
     }
 
-    /// Asks the members of a former group, and waits for it no longer if they cannot.
+    /// Asks the members of a former group whether they can readmit this node. If they cannot, the node stops waiting
+    /// for that.
     async fn can_readmit(self: Arc<Self>, id: GroupId) -> bool {
         let Some(span) = self.table.rejoins().span(id) else { return false };
         let Ok(group) = self.hosting.former_group(&span) else { return false };
@@ -112,6 +114,7 @@ impl Registrar {
 
 const TICK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// How long a group that has fallen asleep ignores the members that do so a moment later.
+/// For at least this long, a group that has just been suspended here ignores requests to restart. They may come from
+/// members that suspend it a moment later.
 const RESTART_DELAY_MIN: Duration = Duration::from_secs(1);
 const RESTART_DELAY_MAX: Duration = Duration::from_secs(5);

@@ -1,4 +1,5 @@
-//! Shows a channel that waits for its name, and looks at that name in the state of its group.
+//! Handles a channel that cannot be ordered yet, because its group's state may still hold an earlier chain of the same
+//! name.
 
 use blockcutter::Level;
 use channel_life::life::{Input, NameState};
@@ -10,8 +11,8 @@ use super::Performer;
 use crate::channel_table::entry::Entry;
 
 impl Performer<'_> {
-    /// What the group's state says about the channel's name, as an input for the life cycle. None while the group does
-    /// not run.
+    /// Reports to the channels' state machine which chain the group's state holds under this channel name, and whether
+    /// it can be closed. `None` while the group does not run.
     pub(super) fn look_at_name(&self, id: &ChannelId, group: GroupId) -> Option<Input> {
         let hosted = self.registrar.hosting.find(group)?;
         let rules = hosted.group.sessions.validator.rules();

@@ -1,4 +1,5 @@
-//! Takes a channel into its group, and into those that have ordered it before (docs/internals/membership.md#succession).
+//! Takes a channel into its group, and into those that have ordered it before
+//! (docs/internals/membership.md#succession).
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -59,7 +60,8 @@ impl Performer<'_> {
             opening: ArcSwapOption::new(vote.map(Arc::new)),
             ..in_group(&joining, span, Arc::clone(&surveyed.ledger), served)
         });
-        // A member that learnt of the move from a tombstone has not been told its configuration.
+        // A member that learnt of the move only from the channel's tombstone in the group's state has not been told the
+        // new configuration.
         channel.on_config(span.config.clone());
         let takeover = (opening == Opening::Takeover).then(Awaited::default);
         let is_contradicted = Arc::new(AtomicBool::new(false));
@@ -79,8 +81,8 @@ impl Performer<'_> {
         self.attach(Joining { channels: vec![(id, channel)], arrival, ..joining }).await
     }
 
-    /// Takes the channel into a former group again. A consenter tells that group the channel's last block there, which
-    /// the group does not know after a lost disk.
+    /// Registers the channel again with a group that ordered it before a move. A consenter thereby tells its replica
+    /// the channel's last block in that group, which the replica does not know after a lost disk.
     pub(super) async fn assist(&mut self, id: &ChannelId, at: usize) -> anyhow::Result<()> {
         let span = self.span(id, at)?;
         let mut joining = self.registrar.joining(span, self.registrar.hosting.former_group(span)?)?;
@@ -154,7 +156,8 @@ impl Registrar {
         Ok(Joining::without_channels(span.config.clone(), group, membership))
     }
 
-    /// The channel as clients have seen it so far, or as one that takes no envelopes yet.
+    /// The channel that clients are served from. If there is none yet, adds one that takes no envelopes until the
+    /// health checks allow it.
     pub(super) fn serve(&self, config: &ChannelConfig, ledger: &Arc<Ledger>) -> anyhow::Result<Arc<Channel>> {
         if let Some(served) = self.channels.find(config.channel_id().as_str()) {
             return Ok(served);
@@ -194,7 +197,8 @@ impl Registrar {
     }
 }
 
-/// A channel in the group of this span, without a vote to open it.
+/// Builds the channel's state for the group that orders `span`. The caller adds this node's vote to open the channel,
+/// if one is needed.
 fn in_group(joining: &Joining, span: &ConsenterSpan, ledger: Arc<Ledger>, served: Arc<Channel>) -> JoinedChannel {
     JoinedChannel {
         ledger,
@@ -210,7 +214,8 @@ fn in_group(joining: &Joining, span: &ConsenterSpan, ledger: Arc<Ledger>, served
     }
 }
 
-/// Reports that the group has turned the channel down, or that its last block is final here.
+/// Reports when the group refuses the channel, or when the channel has moved and its last block in this group is final
+/// here.
 async fn wait_for_end(reporter: Reporter, collects: bool, channel: Arc<JoinedChannel>) {
     let moved = async {
         let last = channel.moved().await?;
@@ -227,5 +232,5 @@ async fn wait_for_end(reporter: Reporter, collects: bool, channel: Arc<JoinedCha
     }
 }
 
-/// The interval of checking whether the token signs again.
+/// How often to check whether an HSM token that has failed signs again.
 const RETRY_AFTER: Duration = Duration::from_secs(1);

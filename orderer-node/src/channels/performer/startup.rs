@@ -1,4 +1,4 @@
-//! Gives the `Life` what the node finds at its start.
+//! At the node's start, reads the joined channels from the disk and gives them to the channels' state machine, `Life`.
 
 use std::sync::Arc;
 
@@ -44,7 +44,8 @@ impl Performer<'_> {
         self.run(Input::Start(all)).await
     }
 
-    /// Surveys these channels in parallel, and returns them in the same order.
+    /// Reads the ledgers of these channels in parallel, to determine this node's role in each. The results keep the
+    /// order.
     async fn survey_all(&mut self, joined: Vec<(ChannelId, Bytes)>) -> anyhow::Result<Vec<Surveyed>> {
         let (turns, mut surveys) = (Arc::new(Semaphore::new(SURVEYED_AT_ONCE)), Vec::new());
         for (id, block) in joined {
@@ -70,5 +71,5 @@ impl Performer<'_> {
     }
 }
 
-/// Much of a survey is waiting for the disk.
+/// How many ledgers are read at once when the node starts. The reading mostly waits for the disk.
 const SURVEYED_AT_ONCE: usize = 16;

@@ -1,4 +1,4 @@
-//! Reads what the disk says about a channel.
+//! Makes the survey of a channel: the facts from its ledger and notes that determine this node's role in it.
 
 use std::sync::Arc;
 
@@ -29,7 +29,7 @@ impl Performer<'_> {
             let (join, ledger) = match (joining, registrar.ledgers.opened_ledger(&channel)) {
                 (Some(join), ledger) => (join, ledger.or_else(|_| registrar.ledgers.open_ledger(&channel))?),
                 (None, Ok(ledger)) => (JoinBlock::decode(stored()?).map_err(anyhow::Error::msg)?, ledger),
-                // Opening the ledger may be the step that has failed.
+                // The ledger is not open, perhaps because opening it has failed before, so try that again.
                 (None, Err(_)) => registrar.ledgers.open_joined(&channel, stored()?)?,
             };
             registrar.survey_checked(join, ledger)
@@ -41,8 +41,8 @@ impl Performer<'_> {
 }
 
 impl Registrar {
-    /// Surveys a ledger that may be empty or damaged. What its group needs is read now, because damage that the group met
-    /// while it starts would end the process.
+    /// Like `survey`, for a ledger that may be empty or damaged. The newest blocks, which the group needs, are read in
+    /// advance, because damage that a starting group met would end the process.
     pub(super) fn survey_checked(
         &self,
         join: JoinBlock,
@@ -69,9 +69,11 @@ impl Registrar {
         }
     }
 
-    /// Surveys an intact ledger. Reads every config block.
+    /// Collects the facts that determine this node's role in a channel: heights, consenter history and notes. The
+    /// ledger must be intact. Reads every config block.
     pub(crate) fn survey(&self, join: &JoinBlock, ledger: &Ledger) -> anyhow::Result<(Survey, Vec<ConsenterSpan>)> {
-        // The ledger may grow meanwhile, and the spans must reach as far as `next`.
+        // Read the heights before the consenter history. The ledger may grow meanwhile, and the history must reach as
+        // far as `next`.
         let (id, next, height) = (join.config.channel_id(), self.next_final(ledger), ledger.height());
         let spans = if height > join.number { consenter_spans(ledger)? } else { Vec::new() };
         let ends = spans.iter().skip(1).map(|next| next.founded_at.number).chain([height.saturating_sub(1)]);
@@ -111,7 +113,8 @@ impl Registrar {
         })
     }
 
-    /// The first block that is not final here.
+    /// The number of the first block that is not final here: not certified or, if this node collects no certificates,
+    /// not stored.
     pub(super) fn next_final(&self, ledger: &Ledger) -> u64 {
         if self.hosting.collects() { ledger.certified_height() } else { ledger.height() }
     }

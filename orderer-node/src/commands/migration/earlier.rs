@@ -1,4 +1,5 @@
-//! What earlier takeovers have left in a data folder, and Fabric's chains do not show.
+//! Finds what earlier takeovers have left in a data folder and Fabric's chains do not show: used group ids and
+//! rolled-back blocks.
 
 use std::collections::BTreeSet;
 use std::fs;

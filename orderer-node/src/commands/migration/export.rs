@@ -57,7 +57,8 @@ pub struct ExportArgs {
     abandon_waiting: bool,
 }
 
-/// Prints what is to do first, or else the end of each chain and the settings for Fabric's orderer.
+/// Exports the channels of a stopped node. Prints what the operator must do first, or else the end of each chain and
+/// the settings for Fabric's orderer.
 ///
 /// # Errors
 /// The folder is not ready for Fabric's orderer.
@@ -77,7 +78,7 @@ pub fn export(config: &Config, arguments: &ExportArgs) -> anyhow::Result<()> {
     if reads_journals {
         folders::check_for_command(data_dir, config.journal_dir.as_deref())?;
     }
-    // Copying ahead would turn a finished export into an unfinished one.
+    // Refuse `--ahead` after a finished export, because it would turn that export into an unfinished one.
     ensure!(
         !arguments.ahead || !export_mark::exists(data_dir)?,
         "the channels have been exported already: to repeat that, leave out --ahead"
@@ -98,7 +99,8 @@ pub fn export(config: &Config, arguments: &ExportArgs) -> anyhow::Result<()> {
     LoadedKeys::with(config, |loaded| {
         for (id, join) in &joins.joined {
             let mut examine = || {
-                // Opening a ledger or a journal makes what it lacks, and the node may have to run again.
+                // Work as the data folder's owner: opening a ledger or a journal creates missing files, which the node
+                // must be able to use if it runs again.
                 let _owner = AsOwner::of(data_dir)?;
                 let chain = Chain::open(id, join, data_dir, &archives)?;
                 chain.obstacles()?.iter().for_each(|obstacle| obstacles.add(id, obstacle));
@@ -109,13 +111,13 @@ pub fn export(config: &Config, arguments: &ExportArgs) -> anyhow::Result<()> {
             };
             examine().map_or_else(|error| obstacles.add(id, describe(&error)), |chain| chains.push(chain));
         }
-        // The updates that are to do only add blocks.
+        // With `--ahead`, copy despite the obstacles: the config updates that remove them only add blocks.
         if arguments.ahead { Ok(()) } else { obstacles.check() }
     })?;
     check_not_outdated(data_dir, &chains)?;
     let _lock = claim_target(&arguments.to)?;
     check_target(&arguments.to, &joins.joined, &chains)?;
-    // An earlier export may have left files that stay.
+    // Restrict the permissions of the files that an earlier export has left and that are kept.
     private::tighten(&arguments.to, |_| true);
     open_target(&arguments.to)?;
     for chain in &chains {
@@ -130,7 +132,8 @@ pub fn export(config: &Config, arguments: &ExportArgs) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// `to` is absolute. `old_wal` is `Consensus.WALDir`.
+/// Prints the settings with which Fabric's orderer starts on the export. `to` is the export's absolute path, and
+/// `old_wal` is `Consensus.WALDir`.
 fn say_settings(to: &str, old_wal: Option<&Path>, chains: &[Chain<'_>]) {
     let logs = old_wal.map(fabrics_logs).unwrap_or_default();
     for (id, log) in logs.iter().filter(|(id, _)| chains.iter().any(|chain| chain.id == *id)) {
@@ -141,7 +144,7 @@ fn say_settings(to: &str, old_wal: Option<&Path>, chains: &[Chain<'_>]) {
         say(id, warning);
     }
     let [wal, snapshots] = ["wal", "snapshots"].map(|name| Path::new(to).join(name));
-    // A closed output does not undo the export.
+    // Ignore a write error: the export is complete even if stdout is closed.
     let _ = writeln!(
         std::io::stdout(),
         "When all nodes are exported, start Fabric's program, not this one, with all three settings:\n\
@@ -153,7 +156,8 @@ fn say_settings(to: &str, old_wal: Option<&Path>, chains: &[Chain<'_>]) {
     );
 }
 
-/// Fabric's orderer may have gone on with any earlier export.
+/// Refuses to export if an earlier export has more blocks than this node. Fabric's orderer may have continued the
+/// chains in any of them.
 fn check_not_outdated(data_dir: &Path, ours: &[Chain<'_>]) -> anyhow::Result<()> {
     for earlier in export_mark::targets(data_dir)? {
         let chains = Path::new(&earlier).join(CHAINS);
@@ -168,8 +172,8 @@ fn check_not_outdated(data_dir: &Path, ours: &[Chain<'_>]) -> anyhow::Result<()>
     Ok(())
 }
 
-/// Marks a new folder as an export before anything else is in it, so that an interrupted one is known. Returns the mark
-/// and the folder, locked against other exports.
+/// Creates the export's marker file before anything else, so that an interrupted export is recognised. Returns the
+/// folder and the marker, locked against other exports.
 fn claim_target(to: &Path) -> anyhow::Result<[File; 2]> {
     if let Some(existing) = to.ancestors().find(|it| presence::may_exist(it)) {
         ensure!(presence::is_dir(existing)?, "{} is no folder: name a new folder", existing.display());
@@ -185,7 +189,8 @@ fn claim_target(to: &Path) -> anyhow::Result<[File; 2]> {
     let mark = private::create_folder(to).and_then(|()| private::create(&to.join(MADE_BY_EXPORT)));
     let mark = mark.with_context(|| format!("cannot write to {}", to.display()))?;
     let folder = File::open(to).with_context(|| format!("cannot read {}", to.display()))?;
-    // The mark may be deleted, and some network file systems cannot lock a folder.
+    // Lock both the marker file and the folder: the marker may be deleted, and some network file systems cannot lock a
+    // folder.
     let locked = mark.try_lock().and_then(|()| match folder.try_lock() {
         Err(TryLockError::Error(_)) => Ok(()),
         locked => locked,
@@ -234,11 +239,13 @@ fn open_target(to: &Path) -> anyhow::Result<()> {
 
 fn hand_over(data_dir: &Path, to: &Path, line: &str) -> anyhow::Result<()> {
     earlier::pass_groups_on(data_dir, to)?;
-    // Before the mark, which releases before 0.3.0 ignore. The node must be able to read the file afterwards.
+    // Bar earlier releases before marking the data folder as exported, because releases before 0.3.0 ignore that mark.
+    // Write `release.toml` as the folder's owner, so that the node can still read it.
     AsOwner::of(data_dir).and_then(|_owner| Stamp::bar_earlier_releases(data_dir))?;
     Stamp::bar_earlier_releases(to)?;
     export_mark::add(data_dir, line)?;
-    // Fabric's orderer may be started on the wrong folder, where it would go on from the takeover.
+    // Rename the chains and the index from before the takeover. Otherwise Fabric's orderer, if started on this folder
+    // by mistake, would continue from their old height.
     for stale in [CHAINS, INDEX].map(|name| data_dir.join(name)).into_iter().filter(|dir| presence::may_exist(dir)) {
         fs::rename(&stale, stale.with_extension("stale"))
             .with_context(|| format!("cannot rename {}: move it away", stale.display()))?;
@@ -319,7 +326,8 @@ impl<'a> Chain<'a> {
         Ok(found.into_iter().map(str::to_owned).chain(unlisted).chain(of_raft).collect())
     }
 
-    /// [`Self::write`] replaces what differs from this chain, and that must be no more than damage.
+    /// Refuses to overwrite the exported chain in `dir` if it is longer or another chain. [`Self::write`] replaces
+    /// whatever differs, and that must be no more than damage.
     fn check_replaces(&self, dir: &Path) -> anyhow::Result<()> {
         ensure!(
             block_at(dir, self.ledger.certified_height())?.is_none(),
@@ -336,10 +344,10 @@ impl<'a> Chain<'a> {
         Ok(())
     }
 
-    /// Compares one block only, because the hash of a block covers all blocks before it.
+    /// Is this block part of our chain? Its predecessors need no comparison, because its hash covers them.
     fn has(&self, block: &Block) -> anyhow::Result<bool> {
         let number = block.header.as_ref().map_or(0, |header| header.number);
-        // Our copy of the block may be the damaged one.
+        // Also accept a block whose hash our next block names, because our own copy of it may be damaged.
         let is_named_by_next = || {
             let next = self.block(number + 1).ok().and_then(|next| next.header);
             next.zip(block.header.as_ref()).is_some_and(|(next, header)| next.previous_hash == header.hash()[..])
@@ -348,13 +356,13 @@ impl<'a> Chain<'a> {
             && (is_named_by_next() || self.block(number)?.header == block.header))
     }
 
-    /// Verifies each block as a peer does.
+    /// Writes the chain into the export in Fabric's format, verifying each block as a peer does.
     fn write(&self, to: &Path) -> anyhow::Result<()> {
         let dir = &to.join(UNFINISHED).join(self.id.as_str());
         let mut writer = FabricChainWriter::open(dir)?;
         let mut chain = self.resume(&mut writer, to)?;
         let (height, mut progress) = (self.ledger.certified_height(), ProgressPace::new());
-        // A packed ledger needs more than this, so the disk is watched too.
+        // This is only a lower bound, since our ledger may be packed. So free space is checked again after each block.
         check_space(dir, self.ledger.bytes().saturating_sub(bytes_in(dir)))?;
         for number in chain.next()..height {
             let block = self.block(number).with_context(|| format!("block {number} cannot be read ({REMEDY})"))?;
@@ -394,8 +402,9 @@ impl<'a> Chain<'a> {
         Ok(newest.map(|newest| self.after(&newest, &chain)).transpose()?.unwrap_or_default())
     }
 
-    /// A comparison is cheaper than a verification, and also covers the metadata that no hash or signature does. But a
-    /// block that differs may have another node's certificate, or ours may be the damaged one.
+    /// May a block of an earlier export stay? It is compared with ours first, which is cheaper than verifying it and
+    /// also covers the metadata that no hash or signature does. A block that differs is verified, because it may have
+    /// another node's certificate, or ours may be the damaged one.
     fn is_sound(&self, number: u64, exported: &Block, before: Option<&Block>, chain: &mut VerifiedChain) -> bool {
         let mut ours = self.block(number).ok();
         if let Some(ours) = &mut ours {
@@ -410,13 +419,15 @@ impl<'a> Chain<'a> {
         *chain = so_far;
         let Ok(verified) = chain.verify(self.id, exported) else { return false };
         let do_all_signatures_count = verified.encoded() == exported.encode_to_vec();
-        // Without a valid block of ours the export holds the last copy, and what peers take is good enough.
+        // If our own block is unreadable or invalid, the export holds the last copy, and any block that peers accept is
+        // good enough.
         ours.is_none_or(|ours| {
             (do_all_signatures_count && unsigned(&ours) == unsigned(exported)) || chain.verify(self.id, &ours).is_err()
         })
     }
 
-    /// The chain up to an exported block that is sound. `earlier` spares reading a configuration for each block.
+    /// The verified chain that ends with a valid exported block. The configuration of `earlier` is reused if it still
+    /// applies, to avoid reading one for each block.
     fn after(&self, exported: &Block, earlier: &VerifiedChain) -> anyhow::Result<VerifiedChain> {
         let header = exported.header.clone().unwrap_or_default();
         let (tip, config_block) =
@@ -439,7 +450,8 @@ impl<'a> Chain<'a> {
     }
 }
 
-/// What all nodes have alike: a block without its first slot, that of the signatures.
+/// The parts of a block that are equal on all nodes: everything but the first metadata slot, which holds the
+/// signatures.
 fn unsigned(block: &Block) -> (Option<&BlockHeader>, &[Bytes], Option<&[Bytes]>) {
     (block.header.as_ref(), block.entries(), block.metadata.as_ref().and_then(|slots| slots.metadata.get(1..)))
 }
@@ -448,5 +460,5 @@ fn unsigned(block: &Block) -> (Option<&BlockHeader>, &[Bytes], Option<&[Bytes]>)
 const REMEDY: &str =
     "let the node repair its ledger, name a sound archive with --archives, or copy the export of another node";
 
-/// Bounds the blocks in memory that have no certificate.
+/// The most bytes of uncertified blocks that the export holds in memory while it checks for waiting envelopes.
 const TAIL_BYTES_MAX: u64 = 256 << 20;

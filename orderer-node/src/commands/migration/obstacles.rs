@@ -44,5 +44,5 @@ pub(crate) fn bytes_in(dir: &Path) -> u64 {
     entries.filter_map(|entry| entry.metadata().ok()).map(|file| file.len()).sum()
 }
 
-/// A node with less free space is not ready.
+/// The most disk space that a copy leaves free. A node with less free space does not report itself ready.
 const RESERVE_BYTES_MAX: u64 = 1 << 30;

@@ -1,5 +1,5 @@
-//! `orderer rehearse`: says beside a running Fabric orderer whether its channels can be taken over, and copies them
-//! ahead.
+//! `orderer rehearse`: runs beside a live Fabric orderer, reports whether its channels can be taken over, and copies
+//! their chains in advance.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -34,7 +34,7 @@ use crate::data_folder::{export_mark, stock};
 use crate::groups::opening::recent::Recent;
 use crate::runtime::watch_command;
 
-/// Prints a verdict for each channel.
+/// Rehearses the takeover, and prints for each channel whether it is ready.
 ///
 /// # Errors
 /// Something must be done before the takeover.
@@ -79,10 +79,12 @@ pub fn rehearse(config: &Config) -> anyhow::Result<()> {
 struct Rehearsal<'a> {
     config: &'a Config,
     loaded: &'a LoadedKeys,
-    /// The groups that have begun, before a rollback or a return to Fabric's orderers.
+    /// The groups that have already ordered blocks, before a rollback or a return to Fabric's orderers. They must not
+    /// be founded again.
     used: BTreeSet<GroupId>,
     obstacles: Obstacles,
-    /// All drafts get this same time, so that channels of the same consenters share a group.
+    /// The time from which drafted updates take their incarnation. All channels get the same, so that those with the
+    /// same consenters share a group.
     now: SystemTime,
 }
 
@@ -102,7 +104,7 @@ impl Rehearsal<'_> {
         earlier::check_rolled_back_in_time(&self.config.data_dir, id, dir)?;
         let mut spans = consenter_spans(&self.copy(id, dir)?)?;
         let ends = spans.iter().skip(1).map(|next| next.founded_at.number).chain([u64::MAX]);
-        // A group has begun too if the channel has only moved there.
+        // Any group that made a block of this chain counts as used, also one that the channel only moved to later.
         for (span, end) in spans.iter().zip(ends) {
             for (_, block) in (span.founded_at.number..=end).zip(FabricBlocks::open_at(dir, span.founded_at.number)?) {
                 if is_ours(&block?) {
@@ -132,7 +134,8 @@ impl Rehearsal<'_> {
         let height = stock::copy(id, dir, &ledger, |height| say(id, format!("copying, at height {height}")))?.next();
         let (tip, file) = (ledger.tip().context("there is no block")?, stock::digests_file(&self.config.data_dir, id));
         Recent::read(&ledger, tip, usize::MAX, Recent::load(&file))?.save(&file)?;
-        // The channel pauses while the takeover opens this copy.
+        // Close the last segment now, so that the takeover opens this copy quickly. The channel is paused while it
+        // does.
         ledger.close_segment()?;
         say(id, format!("verified and copied up to height {height}"));
         Ok(ledger)
@@ -145,7 +148,7 @@ impl Rehearsal<'_> {
         match us {
             Some(us) => {
                 signers.learn(us, keys.serialised());
-                // On type BFT the enrolment key vouches for other TLS keys.
+                // Check the TLS keys only on type etcdraft. On type BFT the enrolment key vouches for other TLS keys.
                 if us.identity.is_none() {
                     let server_key = keys.tls.load().as_ref().map(|key| key.spki_der().to_vec().into());
                     obstacles.extend(TlsKeys::new(client_tls.clone(), server_key).mismatch(us));
@@ -174,7 +177,8 @@ impl Rehearsal<'_> {
         Ok(())
     }
 
-    /// The votes of a group stay valid, so it must not begin a second time. Returns what to do.
+    /// Writes a config update that gives the channel a new group, and returns the instructions for the operator. The
+    /// old group must not be founded a second time, because its votes stay valid.
     fn draft_move(&self, config: &ChannelConfig) -> anyhow::Result<String> {
         let mut tree = config.bundle().tree().clone();
         set_incarnation(&mut tree, incarnation::unused(config, self.now).context("there is no higher incarnation")?)?;
@@ -190,5 +194,6 @@ impl Rehearsal<'_> {
     }
 }
 
-/// A ledger holds the signatures of a copied block twice.
+/// The most that a ledger can be larger than Fabric's files of the same chain, as a factor. It holds the signatures of
+/// a copied block twice.
 const GROWTH_MAX: u64 = 2;

@@ -30,7 +30,7 @@ use crate::status::socket::{ShortPath, status_socket};
 use crate::status::{OrderingReport, ServiceReport, warnings};
 use crate::warning::Subject;
 
-/// The arguments of the command.
+/// The arguments of `orderer check`.
 #[derive(Clone, Debug, clap::Args)]
 pub struct CheckArgs {
     /// The channel's name. This node must be one of its consenters.
@@ -43,7 +43,7 @@ pub struct CheckArgs {
     peers: PeerArgs,
 }
 
-/// Prints a line for each endpoint and peer.
+/// Sends a test envelope through each endpoint and reads it back. Prints a line for each endpoint and peer.
 ///
 /// # Errors
 /// One of them fails, or the node does not serve the channel or warns of it.
@@ -62,7 +62,8 @@ impl CheckArgs {
         Wait::of(Some(limit)).until_ready(|| socket.clone(), &[id]).await?;
         let config = config_in_force(short.path(), id.as_str()).await?;
         let before = fetch(short.path()).await?;
-        // Other warnings wait for the end, because under them a block does no harm.
+        // Send nothing if peers have blocks that the consenters lack, because a new block would fork the chain. Other
+        // warnings are reported at the end, since a block does no harm under them.
         if let Some(ahead) = service(&before, id).and_then(|it| it.peer_ahead) {
             ensure!(!ahead.is_grave, "channel {id}: nothing was sent, because {}", ahead.warning);
             say(id, format!("WARNING, on the word of one organisation: {}", ahead.warning));
@@ -71,7 +72,8 @@ impl CheckArgs {
             say(id, format!("WARNING: {doubt}"));
         }
         let channel = before.channels.iter().find(|it| it.id == id.as_str()).context("it was removed")?;
-        // Only the embedded frontend collects certificates.
+        // Start reading at the certified height only if this node has the embedded frontend, which alone collects
+        // certificates.
         let first = if node.embedded_frontend { channel.certified_height } else { channel.height };
         let endpoints = endpoints(node, keys, &config);
         ensure!(!endpoints.is_empty(), "the channel names no orderer endpoint: add one (`channel update endpoints`)");
@@ -85,7 +87,8 @@ impl CheckArgs {
         failed += probe.receive(&sources).await;
 
         let (mut report, since) = (fetch(short.path()).await?, Instant::now());
-        // A consenter that has just returned has yet to show that it keeps up.
+        // Wait a while before reporting that the channel tolerates no further fault: a consenter that has just returned
+        // has yet to show that it keeps up.
         while failed == 0 && need(&report, id).is_some() && since.elapsed() < limit {
             tokio::time::sleep(Duration::from_millis(200)).await;
             report = fetch(short.path()).await?;
@@ -106,7 +109,8 @@ impl CheckArgs {
     }
 }
 
-/// What may keep peers and applications away, but may also be meant or do no harm.
+/// Findings that may keep peers and applications away, but may also be intended or harmless. They do not fail the
+/// check.
 fn doubts(node: &Config, config: &ChannelConfig, report: &StatusReport) -> Vec<String> {
     let is_ours = |channel: &String| channel == config.channel_id().as_str();
     let warnings = warnings::all_in(report).into_iter();
@@ -125,7 +129,8 @@ fn doubts(node: &Config, config: &ChannelConfig, report: &StatusReport) -> Vec<S
     warnings.map(|it| it.text).chain(short).collect()
 }
 
-/// Dialled as the node dials them, or a copy of a network would write to the original. Prints where that differs.
+/// The channel's endpoints, dialled with this node's address overrides. Without those, a check in a copy of a network
+/// would write to the original. Prints each override that applies.
 fn endpoints(node: &Config, keys: &LoadedKeys, config: &ChannelConfig) -> BTreeMap<String, Source> {
     let all = keys.puller().with_detours(node.addresses.clone()).endpoints(config);
     let all: BTreeMap<_, _> = all.into_iter().rev().map(|it| (it.name().to_owned(), it)).collect();
@@ -138,12 +143,13 @@ fn endpoints(node: &Config, keys: &LoadedKeys, config: &ChannelConfig) -> BTreeM
     all
 }
 
-/// What the node knows to be wrong with a channel, which no endpoint need show.
+/// The problems of a channel that the node's status shows. A test through the endpoints might miss them.
 fn findings(report: &StatusReport, id: &ChannelId) -> Vec<String> {
     let section = |name| report.sections.get(name).unwrap_or(&serde_json::Value::Null);
     let mut groups = Vec::<OrderingReport>::deserialize(section("ordering")).unwrap_or_default();
     groups.retain(|it| it.channels.iter().any(|name| name == id.as_str()));
-    // One organisation must not be able to hold up the operators of all.
+    // Leave out an unconfirmed claim that a peer is ahead: one organisation must not be able to fail the checks of all
+    // operators.
     let hearsay = service(report, id).and_then(|it| it.peer_ahead).filter(|it| !it.is_grave).map(|it| it.warning);
     let warnings = warnings::all_in(report).into_iter().filter(|warning| hearsay.as_ref() != Some(&warning.text));
     let warnings = warnings.filter_map(|warning| match &warning.subject {
@@ -172,10 +178,10 @@ fn service(report: &StatusReport, id: &ChannelId) -> Option<ServiceReport> {
     ServiceReport::all_in(report)?.into_iter().find(|it| it.channel == id.as_str())
 }
 
-/// Envelopes on their way through a channel.
+/// The test envelopes that `orderer check` sends through a channel.
 struct Probe<'a> {
     config: &'a ChannelConfig,
-    /// The first block that may hold one.
+    /// The first block that may hold a test envelope.
     first: u64,
     limit: Duration,
     sent: HashSet<Bytes>,
@@ -183,7 +189,7 @@ struct Probe<'a> {
 }
 
 impl Probe<'_> {
-    /// Returns how many endpoints have failed.
+    /// Broadcasts one test envelope to each endpoint. Returns how many endpoints have failed.
     async fn send<'a>(&mut self, endpoints: impl Iterator<Item = &'a Source>) -> usize {
         let limit = self.limit;
         let send = async |endpoint: &'a Source| {
@@ -208,7 +214,8 @@ impl Probe<'_> {
         failed
     }
 
-    /// Returns how many sources have failed.
+    /// Reads the test envelopes back from each source, and compares the sources' blocks. Returns how many sources have
+    /// failed.
     async fn receive(&self, sources: &[Source]) -> usize {
         let cut = cut_timeout(self.config);
         let limit = self.limit + cut;
@@ -258,7 +265,8 @@ impl Probe<'_> {
         failed
     }
 
-    /// Verifies blocks until they hold all envelopes. The header of the last one covers the others.
+    /// Reads and verifies blocks from a source until they hold all test envelopes. Returns the last header, whose hash
+    /// covers the earlier blocks.
     async fn read(&self, source: &Source, limit: Duration) -> anyhow::Result<BlockHeader> {
         let (verifier, mut missing) = (BlockVerifier::new(self.config), self.sent.clone());
         let (mut blocks, mut number, mut previous) =
@@ -279,7 +287,7 @@ impl Probe<'_> {
 const WITHOUT_TLS: &str =
     "was reached only without TLS, which peers with TLS never try: if they use it, set General.TLS.Enabled there";
 
-/// A longer wait for a block would look like a hang.
+/// If the batch timeout is longer than this, the check announces its wait, which would otherwise look like a hang.
 const SILENCE_MAX: Duration = Duration::from_secs(10);
 
 const RETRY_AFTER: Duration = Duration::from_millis(500);

@@ -1,8 +1,8 @@
 //! `orderer restore`: brings a node that has lost its disk back into its groups
 //! (docs/backup-and-recovery.md#restore-a-node).
 //!
-//! It takes from a backup only what may come from one, and loses nothing that is there. So it may be repeated or killed at any
-//! point.
+//! It takes from a backup only what may come from one, and loses nothing that is there. So it may be repeated or killed
+//! at any point.
 
 mod files;
 
@@ -41,7 +41,7 @@ use crate::ledgers::sources::{Source, has_status};
 use crate::runtime::watch_command;
 use crate::status::socket::status_socket;
 
-/// The arguments of the command.
+/// The arguments of `orderer restore`.
 #[derive(Clone, Debug, clap::Args)]
 pub struct RestoreArgs {
     /// A backup with the folder `joined`, and maybe `ledger`. Nothing else is taken from it.
@@ -60,7 +60,7 @@ pub struct RestoreArgs {
     then: StartArgs,
 }
 
-/// Prepares the data folder of a stopped node. Waits for one that runs until it votes.
+/// Prepares the data folder of a stopped node. If the node runs, or is started by `--start`, waits until it votes.
 ///
 /// # Errors
 /// The node could not return, or must not. The text names the remedy.
@@ -120,7 +120,8 @@ impl RestoreArgs {
         }
     }
 
-    /// Without its notes, the node takes over each chain of Fabric's orderer whose channel is not restored.
+    /// Refuses a restore that would leave a chain of Fabric's orderer in the data folder without restoring its channel.
+    /// A node that has lost its notes would take that chain over again.
     fn check_fabrics_chains(&self, config: &Config, restored: &[&ChannelId]) -> anyhow::Result<()> {
         for id in &self.leave_out {
             if let Some(found) = stock::channels(&config.data_dir)?.get(id) {
@@ -162,7 +163,8 @@ impl RestoreArgs {
             if known.is_some_and(|known| known.sequence() >= config.sequence()) {
                 continue;
             }
-            // The orderers that an older configuration names may all be gone.
+            // Prefer the newer block as join block if its consenters differ: those of the older configuration may all
+            // be gone.
             if let Some(block) = block.filter(|_| known.is_none_or(|known| !consenter_set::is_same(known, &config))) {
                 joins.insert(id.clone(), block);
             }
@@ -193,7 +195,8 @@ impl RestoreArgs {
                 .with_context(|| format!("channel {id}"))
         });
         futures::stream::iter(checks).buffered(CHECKED_AT_ONCE).try_collect::<()>().await?;
-        // Nothing is moved unless the data folder can be made. A new lock comes last: with it the groups would start.
+        // Make sure that the data folder can be created before anything is moved. Create its lock file only after the
+        // groups are set aside, because with that file a node would start them.
         DirDisk::open_shared(config.data_dir.join(JOINED)).context("the data folder")?;
         groups.set_aside()?;
         let store = store.map_or_else(|| lock(&config.data_dir).map(|(store, _)| store), Ok)?;
@@ -205,7 +208,8 @@ impl RestoreArgs {
     }
 }
 
-/// The node may have become a consenter since the backup, and others may have left.
+/// Checks that the channel's group can take this node back, under the `known` configuration and under any later one
+/// that the orderers show. The node may have become a consenter since the backup, and others may have left.
 async fn check_channel(
     known: &ChannelConfig,
     is_newest: bool,
@@ -228,8 +232,8 @@ async fn check_channel(
     Ok(())
 }
 
-/// The later configurations in which orderers show this node as a consenter. They are not verified, so the node must pass
-/// under each: a faulty orderer can make the command refuse, but cannot hide what a correct one shows.
+/// The later configurations in which orderers show this node as a consenter. They are not verified, so the node must
+/// pass under each: a faulty orderer can make the command refuse, but cannot hide what a correct one shows.
 async fn naming_configs(
     known: &ChannelConfig,
     config: &Config,
@@ -307,7 +311,8 @@ async fn check_others(
     Ok(())
 }
 
-/// A member that runs need not vote, and only a quorum that votes can readmit this node once its journal is gone.
+/// Refuses to set the journals aside if too few other members vote. A running member may be non-voting, and only a
+/// voting quorum can readmit a node without a journal.
 async fn check_votes(
     channel: &ChannelConfig,
     group: &OrderingGroup,
@@ -320,7 +325,8 @@ async fn check_votes(
     let mut heard = testimonies(group, &sources).await;
     if needs_journal(group.view(), there, me, &heard) {
         tokio::time::sleep(SETTLING_TIME).await;
-        // An orderer that has complained must take it back: no answer is not enough.
+        // Ask again, and keep the earlier answer of an orderer that gives no clear one now: silence does not withdraw a
+        // report of missing votes.
         for (before, now) in heard.iter_mut().zip(testimonies(group, &sources).await) {
             if now.1 != Testimony::Unclear {
                 *before = now;
@@ -339,8 +345,8 @@ async fn check_votes(
     Ok(())
 }
 
-/// Describes the answers that do not stop the command, each with its source. A complaint that was outnumbered may still
-/// be true.
+/// Summarises for the operator what the orderers said about their votes. Reports of missing votes become a warning,
+/// because they may be true although they were too few to stop the restore.
 fn describe_votes(heard: &[(&str, Testimony)]) -> String {
     let complaints = heard.iter().filter_map(|(source, said)| match said {
         Testimony::DoesNotVote => Some(format!("{source} says that it does not vote")),
@@ -368,12 +374,13 @@ async fn testimonies(group: &OrderingGroup, sources: &[Source]) -> Vec<(Option<R
     join_all(sources.iter().map(ask)).await
 }
 
-/// A member that has just started counts as away until the others have its report.
+/// The pause before the orderers are asked about their votes a second time. A member that has just started counts as
+/// absent until the others have its report.
 const SETTLING_TIME: Duration = Duration::from_secs(3);
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// An orderer that is down costs each channel some seconds.
+/// How many channels are checked at once. An orderer that is down costs each channel some seconds.
 const CHECKED_AT_ONCE: usize = 16;
 
 #[cfg(test)]

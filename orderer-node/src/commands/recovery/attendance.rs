@@ -1,7 +1,7 @@
-//! Checks, before any node is fenced, that those who take part in a recovery can complete it.
+//! Checks, before any node gives up its group, that those who take part in a recovery can complete it.
 //!
-//! `gather` leaves each node's identity in the folder. These notes prove nothing. A false one can make a step refuse,
-//! or fail to refuse, and cannot make a node sign a block that it otherwise must not.
+//! `gather` leaves each node's identity in the operators' shared folder. These notes prove nothing. A false one can
+//! make a step refuse, or fail to refuse, and cannot make a node sign a block that it otherwise must not.
 
 use anyhow::{Context as _, anyhow, ensure};
 use block_store::group::OrderingGroup;
@@ -17,7 +17,8 @@ use super::chain::Chain;
 use super::stopped_node::StoppedNode;
 
 impl StoppedNode {
-    /// Notes that this node takes part, under each key that a configuration may pin.
+    /// Records in the operators' shared folder that this node takes part, under each key by which a configuration may
+    /// identify it.
     pub(super) fn attend(&self, chain: &Chain) -> anyhow::Result<()> {
         let tls = self.keys.tls.load_full();
         let mut keys = std::iter::once(self.identity().key()).chain(&tls);
@@ -51,7 +52,8 @@ impl StoppedNode {
         let next = &proposal.end().config;
         let mut warnings = guard::check_update(&last.config, next, known).context("the update is refused")?;
         let is_flawless = configs.iter().all(|config| guard::has_sound_signers(config, known));
-        // Then `apply` waits for enough operators by itself, and without them no other proposal would do better.
+        // With the same consenters and sound signers, nothing more needs checking: `apply` waits for enough operators
+        // by itself, and without them no other proposal would do better.
         if is_flawless && have_same_consenters(old, new) && any_quorum_founds(old.view(), new.view()) {
             return Ok(warnings);
         }

@@ -1,5 +1,5 @@
-//! Signs the update of a recovery as an administrator. Every operator could have replaced the file, so it is compared
-//! with the update that this node would draft.
+//! Signs the config update of a recovery as an administrator. Any operator could have replaced the update's file, so it
+//! is compared with the update that this node would draft.
 
 use std::time::{Duration, SystemTime};
 
@@ -17,7 +17,8 @@ use super::proposing::{nonce, outcome};
 use super::stopped_node::StoppedNode;
 
 impl StoppedNode {
-    /// Does nothing if the administrator has signed already.
+    /// Adds the administrator's signature to the config update in the operators' shared folder, unless it is there
+    /// already.
     pub(super) fn authorise(
         &self,
         chain: &Chain,
@@ -49,7 +50,8 @@ impl StoppedNode {
 
     fn check_drafted(&self, config: &ChannelConfig, update: &Bytes, now: SystemTime) -> anyhow::Result<()> {
         let named = outcome(config, update)?.orderer_capabilities().incarnation().context("it names no incarnation")?;
-        // An old number may lead into a dead group, and a huge one would leave none for later.
+        // The incarnation must be a recent timestamp. An old one may lead into a dead group, and a huge one would leave
+        // no higher number for later.
         let recent = incarnation::unused(config, now - AGE_MAX)..=incarnation::unused(config, now + CLOCKS_APART_MAX);
         ensure!(recent.contains(&Some(named)), "its incarnation {named} is not the time of the last 30 days");
         let content = |update: &Bytes| anyhow::Ok(SignedUpdate::read(update)?.content().config_update.clone());

@@ -1,4 +1,4 @@
-//! One channel of a stopped node: its ledger, and its part of the operators' folder.
+//! One channel in a recovery: its ledger at the stopped node, and its part of the operators' shared folder.
 
 use std::collections::BTreeSet;
 use std::fmt::Display;
@@ -34,12 +34,13 @@ pub(super) struct Chain {
 
 impl Chain {
     pub(super) fn open(node: &StoppedNode, id: &ChannelId, step: Step) -> anyhow::Result<Self> {
-        // Open the exchange folder first, because another operator may hold it.
+        // Lock the operators' shared folder before opening the ledger, because another operator may hold that lock.
         let exchange = Exchange::open(&node.request.folder, id)?;
         let join = JoinBlock::decode(node.store.read(id)?).map_err(anyhow::Error::msg)?;
         let dir = node.config.data_dir.join("ledger").join(id.as_str());
         let ledger = Ledger::open_mending(&dir)?;
-        // Damage must be known while the sources are at hand.
+        // Scan the whole ledger during `gather`, so that damage is found while the sources that can repair it are at
+        // hand.
         let mut scrub = Scrub::begin();
         while step == Step::Gather && ledger.scrub(&mut scrub, u64::MAX)?.is_some() {}
         if join.number == 0 {
@@ -56,7 +57,7 @@ impl Chain {
         Ok(chain)
     }
 
-    /// A recovery needs the configurations and the newest blocks. It can do without other blocks.
+    /// Fails if damage has hit a config block or one of the newest blocks. A recovery can do without any other block.
     pub(super) fn check_damage(&self) -> anyhow::Result<()> {
         let Some(damage) = self.ledger.damage_report().damage else { return Ok(()) };
         let mut newest = self.ledger.certified_height().saturating_sub(1)..self.ledger.height();
@@ -96,14 +97,15 @@ impl Chain {
         Ok(ChainEnd { next, previous_hash, last_config, config: Arc::new(config_of(&self.ledger, last_config)?) })
     }
 
-    /// The proposal in the folder, checked against the certified chain here.
+    /// The proposed recovery blocks in the operators' shared folder, checked against this node's certified chain.
     pub(super) fn proposal(&self) -> anyhow::Result<Proposal> {
         let blocks = self.exchange.proposal()?.context("the folder holds no proposal: run `propose` first")?;
         let first = blocks.first().and_then(|block| block.header.as_ref()).context("the proposal is empty")?.number;
         let height = self.ledger.certified_height();
         anyhow::ensure!(first <= height, "the proposal begins at block {first}, and no source has block {height}");
         let proposal = Proposal::check(self.end_before(first)?, blocks).context("the proposal is not valid")?;
-        // Any move in the chain would pass for a proposal.
+        // If the last proposed block is certified already, it must be a recovery block. Otherwise any earlier change of
+        // consenters would pass for a proposal.
         let last = tip_of(proposal.end());
         let is_stored =
             last.number < height && self.block(last.number)?.header.is_some_and(|it| it.hash() == last.header_hash);
@@ -115,9 +117,9 @@ impl Chain {
         Ok(proposal)
     }
 
-    /// The recovery block of the folder's proposal, if this node has stored it with its certificate.
+    /// The proposed recovery block, if this node has stored it with its certificate.
     pub(super) fn recovered(&self) -> anyhow::Result<Option<Tip>> {
-        // The step that needs the proposal reports what is wrong with the file.
+        // Ignore an unreadable proposal here. The step that needs it reports what is wrong with the file.
         let blocks = self.exchange.proposal().ok().flatten();
         let Some(header) = blocks.and_then(|mut blocks| blocks.pop()?.header) else { return Ok(None) };
         let stored = self.ledger.read(header.number)?.filter(|stored| stored.certified && stored.header == header);

@@ -29,7 +29,7 @@ use crate::data_folder::join_block::signature_style;
 use crate::execution::signer::BlockSigner;
 
 impl StoppedNode {
-    /// Looks for every reason not to sign.
+    /// Checks everything that would forbid this node to sign the channel's recovery proposal, without signing it.
     pub(super) async fn prepare_signing(&self, chain: &Chain) -> anyhow::Result<()> {
         if self.read_all(chain).await?.is_some() {
             return Ok(());
@@ -54,7 +54,7 @@ impl StoppedNode {
         if let Some(tip) = chain.recovered()? {
             return Ok(tip);
         }
-        // Read again, so checked again: the folder may be on a disk that others write to.
+        // Check the proposal again after rereading it, because other operators may write to the shared folder.
         let proposal = chain.proposal()?;
         self.check_confirmed(&proposal)?;
         self.check_memory(chain, &proposal)?;
@@ -89,7 +89,7 @@ impl StoppedNode {
             chain.ledger.certify(number, slot0)?;
         }
         chain.ledger.sync()?;
-        // Standalone frontends that cannot pull get the recovered chain from there.
+        // Copy the recovered chain to the shared folder, where standalone frontends that cannot pull it get it from.
         self.share(chain).await?;
         let tip = tip_of(proposal.end());
         let advice = if self.request.step.is_some() { ": start the node" } else { "" };
@@ -107,7 +107,8 @@ impl StoppedNode {
     }
 
     fn check_memory(&self, chain: &Chain, proposal: &Proposal) -> anyhow::Result<()> {
-        // The hash of the newest certified block covers those before it.
+        // Of the certified blocks, only the newest is compared with the proposal, because its hash covers those before
+        // it.
         let certified = tip_of(&chain.end_before(chain.ledger.certified_height())?);
         let mut held = self.tail(chain)?.held;
         held.insert(0, (certified.number, certified.header_hash));
@@ -131,9 +132,11 @@ impl StoppedNode {
         Ok(())
     }
 
-    /// Names the joined channels that are not recovered, and that the fence stops all the same.
+    /// Warns of joined channels that are not part of this recovery, but would stop here because signing gives up their
+    /// group too.
     pub(super) fn warn_of_fence(&self, chains: &[Chain]) {
-        // The other consenters are stopped, so they cannot be asked.
+        // A node that has lost its disk cannot know all channels of its group, and cannot ask the other consenters,
+        // which are stopped.
         if group_folders(&self.config.data_dir.join("groups")).unwrap_or_default().is_empty() {
             tell(
                 "WARNING: this node has no ordering group on its disk. If it has lost that disk, it cannot know whether a \
@@ -156,7 +159,8 @@ impl StoppedNode {
         }
     }
 
-    /// Plain ids. Until there is a proposal, the newest group in the ledger is the best guess.
+    /// The groups that signing would give up, by their ids under plain settings. Until there is a proposal, the newest
+    /// group in the ledger is the best guess.
     fn groups_to_fence(&self, chain: &Chain) -> Vec<GroupId> {
         match chain.proposal().and_then(|proposal| fence_of(chain, &proposal)) {
             Ok(fence) => fence.members().collect(),
@@ -164,7 +168,7 @@ impl StoppedNode {
         }
     }
 
-    /// Changes nothing in the ledger, which is no part of this recovery.
+    /// The newest group of a channel that is not part of this recovery. Its ledger is read without being changed.
     fn group_of_left_out(&self, id: &ChannelId) -> Option<GroupId> {
         let dir = self.config.data_dir.join("ledger").join(id.as_str());
         let disk = Arc::new(OverlayDisk::open(&dir).ok()?);
@@ -186,8 +190,8 @@ impl StoppedNode {
     }
 }
 
-/// A proposal may begin far back in the certified chain. The groups that the channel has left there may still order
-/// others.
+/// The groups that this node gives up by accepting the proposal. A proposal may begin far back in the certified chain.
+/// Groups that the channel left in that part are spared, because they may still order other channels.
 fn fence_of(chain: &Chain, proposal: &Proposal) -> anyhow::Result<Fence> {
     let tail = proposal.blocks().split_last().map_or(&[][..], |(_, tail)| tail);
     let settled = tail.iter().take_while(|block| block.header.number < chain.ledger.certified_height()).count();
@@ -199,7 +203,8 @@ fn fence_of(chain: &Chain, proposal: &Proposal) -> anyhow::Result<Fence> {
 /// The number of a block, the block as it is stored, and its certificate.
 type Certified = (u64, Bytes, Bytes);
 
-/// The proposed blocks that this node has no certificate for, with the signatures in the folder.
+/// Builds certificates, from the signatures in the operators' shared folder, for the proposed blocks that this node has
+/// not stored as certified.
 pub(super) fn certify_all(chain: &Chain, proposal: &Proposal) -> anyhow::Result<Vec<Certified>> {
     let (groups, signatures) = (chain.groups(proposal)?, chain.exchange.signatures(proposal)?);
     let mut certified = Vec::new();

@@ -39,7 +39,7 @@ pub(super) struct Fork {
     pub(super) theirs: Vec<u8>,
 }
 
-/// An origin has later blocks, and not the next one.
+/// A block source has later blocks, but not the next one that the ledger needs.
 #[derive(Debug, thiserror::Error)]
 #[error(
     "it lacks block {next}, which comes next here: name a source that has the blocks between, such as an archive with \
@@ -48,11 +48,11 @@ pub(super) struct Fork {
 )]
 struct Gap {
     next: u64,
-    /// Where the origin begins, if it is pruned and can begin a ledger there.
+    /// The source's first block, if it is pruned and a ledger could be fast-forwarded to that block.
     first: Option<u64>,
 }
 
-/// May a ledger begin anew where a pruned origin does? It loses its blocks by that.
+/// When a ledger may skip to the first block of a pruned source. It loses its earlier blocks by that.
 #[derive(Clone, Copy)]
 enum FastForward {
     Never,
@@ -65,14 +65,15 @@ enum FastForward {
 #[error("no source has the certified chain up to the join block {0}")]
 pub(super) struct NoChain(u64);
 
-/// A reader, with the name under which the operator knows its origin.
+/// A block source, with the name under which the operator knows it.
 type NamedReader<'a> = (String, BlockReader<'a>);
 
-/// An origin that has more blocks, and why it cannot give them yet.
+/// A block source that has more blocks, and why they cannot be copied yet.
 type Waiting<'a> = (NamedReader<'a>, anyhow::Error);
 
 impl StoppedNode {
-    /// Reads from the operators' folder and from the sources that the operator names. Each of them has to work.
+    /// Copies blocks from the operators' shared folder and from the sources named on the command line. Fails if any of
+    /// them fails.
     pub(super) async fn read_named(&self, chain: &Chain) -> anyhow::Result<()> {
         chain.say(format!("this node has height {}", chain.ledger.certified_height()));
         let was_empty = is_empty(&chain.ledger);
@@ -86,7 +87,7 @@ impl StoppedNode {
         }
         let archives = folders_of(chain, &self.request.blocks);
         let mut behind_gaps = self.read_each(chain, readers_of(&ledgers, &archives)?).await?;
-        // The blocks so far may name further TLS authorities.
+        // Dial the named servers only now, because the blocks read so far may add TLS authorities.
         let config = newest_config_with(chain, &mut behind_gaps).await?;
         let (sources, mut origins) = (self.named_servers(&config), Vec::new());
         for source in &sources {
@@ -98,13 +99,15 @@ impl StoppedNode {
         }
         origins.extend(behind_gaps.into_iter().map(|(origin, _)| origin));
         let mut behind_gaps = self.read_each(chain, origins).await?;
-        // Blocks that the ledger has set aside may yet fill the gap.
+        // Do not fast-forward while the ledger has blocks set aside after damage, because those may yet fill the gap.
         let may_fill = !is_empty(&chain.ledger) && chain.ledger.newest_set_aside().is_some();
         if !may_fill && lowest_pruned(&behind_gaps).is_some() {
-            // Leave out the exchange folder: it is not kept, and may have its blocks from this very ledger.
+            // Do not count the operators' shared folder as a copy: it is not kept, and may have its blocks from this
+            // very ledger.
             let mut named: Vec<_> = readers_of(&ledgers[1..], &archives)?.into_iter().map(|(_, it)| it).collect();
             named.extend(sources.iter().map(|source| BlockReader::Deliver(source, None)));
-            // The sources must have all that the ledger loses. An empty one has just taken it from them.
+            // Fast-forward only if the named sources have every block that the ledger would lose. A ledger that was
+            // empty has just taken all its blocks from them.
             if was_empty || have_every_block(chain, &mut named).await {
                 behind_gaps = self.skip_gaps(chain, behind_gaps).await?;
             }
@@ -117,8 +120,8 @@ impl StoppedNode {
         gap.map_or(Ok(()), Err)
     }
 
-    /// Reads the origins until none adds a block, because one origin may fill the gap before another. Returns the
-    /// origins that still have blocks behind a gap.
+    /// Reads the sources again and again until none adds a block, because one may fill the gap before another. Returns
+    /// the sources that still have blocks behind a gap.
     async fn read_each<'a>(
         &self,
         chain: &Chain,
@@ -129,7 +132,8 @@ impl StoppedNode {
             for (name, mut origin) in origins {
                 match self.read(chain, &name, &mut origin, FastForward::Never).await {
                     Err(error) if error.is::<Gap>() || error.is::<Unreadable>() => {
-                        // A gap is no fault of the origin, and another one may yet fill it.
+                        // Warn only of unreadable blocks. A gap is not this source's fault, and another source may yet
+                        // fill it.
                         if error.is::<Unreadable>() {
                             warn_of_lack(chain, &name, &error);
                         }
@@ -145,10 +149,11 @@ impl StoppedNode {
         }
     }
 
-    /// Begins the ledger at the pruned origin with the longest history, as often as a gap remains before one.
+    /// Fast-forwards the ledger to the pruned source with the longest history, and repeats that while a gap remains
+    /// before a pruned source.
     async fn skip_gaps<'a>(&self, chain: &Chain, mut waiting: Vec<Waiting<'a>>) -> anyhow::Result<Vec<Waiting<'a>>> {
         while let Some(lowest) = lowest_pruned(&waiting) {
-            // Once the ledger is past their gaps, they pass for whole.
+            // Warn of the sources' missing blocks now. Once the ledger is past those blocks, the sources look complete.
             for ((name, _), error) in &waiting {
                 warn_of_lack(chain, name, error);
             }
@@ -166,7 +171,8 @@ impl StoppedNode {
         Ok(waiting)
     }
 
-    /// The operator has named each source for its blocks. Going on without them could lose the newest.
+    /// Fails if a source named on the command line has none of the channels. The operator expects blocks from it, so
+    /// going on without it could lose the newest.
     pub(super) async fn check_named(&self, chains: &[Chain]) -> anyhow::Result<()> {
         for dir in self.request.ledgers.iter().chain(&self.request.blocks) {
             ensure!(dir.is_dir(), "{} is no folder", dir.display());
@@ -211,7 +217,7 @@ impl StoppedNode {
         Ok(())
     }
 
-    /// Gives the operators' folder the certified blocks that it lacks.
+    /// Copies the certified blocks that the operators' shared folder lacks into it.
     pub(super) async fn share(&self, chain: &Chain) -> anyhow::Result<()> {
         let shared = chain.exchange.ledger()?;
         if let Some(run) = chain.ledger.lost().into_iter().find(|run| run.end > shared.certified_height()) {
@@ -225,7 +231,8 @@ impl StoppedNode {
             return Ok(());
         }
         let copied = self.copy(chain, &mut BlockReader::Ledger(&chain.ledger), &shared, FastForward::IfEmpty).await;
-        // The folder takes blocks only from a node's own ledger, so a source that is named here would not help.
+        // Give a gap its own remedy. The shared folder takes blocks only from a node's own ledger, so naming another
+        // source here would not help.
         ensure!(
             !copied.as_ref().is_err_and(|error| error.is::<Gap>()),
             "the folder lacks block {}, and this node's ledger begins at block {}: let an operator whose ledger is not \
@@ -239,7 +246,8 @@ impl StoppedNode {
         Ok(shared.sync()?)
     }
 
-    /// Takes what other operators have put into the folder since, and prints only warnings.
+    /// Copies the blocks that other operators have added to the shared folder into this node's ledger. Prints only
+    /// warnings.
     pub(super) async fn read_folder(&self, chain: &Chain) -> anyhow::Result<()> {
         let shared = chain.exchange.ledger()?;
         self.copy(chain, &mut BlockReader::Ledger(&shared), &chain.ledger, FastForward::IfEmpty)
@@ -269,7 +277,7 @@ impl StoppedNode {
         Ok(chain.ledger.sync()?)
     }
 
-    /// Returns the height of the origin.
+    /// Verifies the source's blocks that `ledger` lacks, and stores them. Returns the height of the source.
     async fn copy(
         &self,
         chain: &Chain,
@@ -312,7 +320,7 @@ impl StoppedNode {
         Ok(verified.next())
     }
 
-    /// Begins a ledger where a pruned one does.
+    /// Fast-forwards the ledger `to`, so that it begins at block `first` like the pruned source.
     async fn begin_at(
         &self,
         chain: &Chain,
@@ -320,13 +328,14 @@ impl StoppedNode {
         first: u64,
         to: &Ledger,
     ) -> anyhow::Result<()> {
-        // No hash links the config blocks of a pruned ledger, so a source could invent those before a later join block.
-        // They decide the group's id.
+        // Only a node that joined with the genesis block may do this. No hash links the config blocks of a pruned
+        // ledger, so a source could invent those before a later join block, and they determine the group's id.
         let is_own = std::ptr::eq(to, &chain.ledger);
         let has_no_history = is_own && chain.join.number > 0;
         ensure!(!has_no_history, "only the genesis block can vouch for it: {}", how_to_give_genesis(chain));
         let start = kept_below(chain, origin, first).await?;
-        // The blocks that the ledger gives up may be of another chain.
+        // Check that the source continues the ledger's own chain, because the blocks that could show a difference are
+        // about to be dropped.
         check_continues(chain, to, origin, &start)?;
         to.begin_after(&start.blocks, &statement::sign(self.identity(), chain.id(), start.last)?)?;
         if is_own {
@@ -354,7 +363,8 @@ fn readers_of<'a>(ledgers: &'a [(String, Ledger)], archives: &[PathBuf]) -> anyh
     Ok(readers)
 }
 
-/// Could these origins together fill the ledger again? A block that cannot be read or verified counts as absent.
+/// Do these sources together have every block of the node's ledger? A block that cannot be read or verified counts as
+/// absent.
 async fn have_every_block(chain: &Chain, origins: &mut [BlockReader<'_>]) -> bool {
     let (ledger, height) = (&chain.ledger, chain.ledger.height());
     let Ok(mut verified) = VerifiedChain::below(ledger, ledger.first().max(1)) else { return false };
@@ -379,18 +389,19 @@ async fn have_every_block(chain: &Chain, origins: &mut [BlockReader<'_>]) -> boo
     true
 }
 
-/// The first block that an origin still has, if it failed with `error` because it is pruned.
+/// The first block that a source still has, if `error` says that the source is pruned.
 fn pruned_at(error: &anyhow::Error) -> Option<u64> {
     error.downcast_ref::<Gap>()?.first
 }
 
-/// The position of the pruned origin that begins first.
+/// The index of the pruned source whose first block is the lowest.
 fn lowest_pruned(waiting: &[Waiting<'_>]) -> Option<usize> {
     let firsts = waiting.iter().enumerate().filter_map(|(position, (_, error))| Some((pruned_at(error)?, position)));
     firsts.min().map(|(_, position)| position)
 }
 
-/// What a ledger that begins at `first` keeps of the origin's blocks, verified.
+/// Fetches and verifies the blocks that a pruned ledger keeps below its `first` block: all config blocks, and the block
+/// before `first`.
 async fn kept_below(chain: &Chain, origin: &mut BlockReader<'_>, first: u64) -> anyhow::Result<Start> {
     let mut kept = KeptBlocks::for_recovery(first);
     while let Some(number) = kept.wanted() {
@@ -399,8 +410,9 @@ async fn kept_below(chain: &Chain, origin: &mut BlockReader<'_>, first: u64) -> 
     kept.verify(chain.id(), Tip { number: chain.join.number, header_hash: chain.join.header_hash })
 }
 
-/// A pruned origin keeps every config block, so the ledger's newest one must be among its blocks. That block cannot take
-/// the place of the join block in [`kept_below`], because no hash links it to the kept blocks before it.
+/// Checks that a pruned source has the same chain as `ledger`. The source keeps every config block, so the ledger's
+/// newest one must be among them. That block cannot take the place of the join block in [`kept_below`], because no hash
+/// links it to the kept blocks before it.
 fn check_continues(chain: &Chain, ledger: &Ledger, origin: &BlockReader<'_>, start: &Start) -> anyhow::Result<()> {
     let height = ledger.certified_height();
     if height <= 1 {
@@ -426,7 +438,8 @@ fn check_continues(chain: &Chain, ledger: &Ledger, origin: &BlockReader<'_>, sta
     Ok(())
 }
 
-/// Like [`newest_config`], with what the genesis block vouches for in pruned origins that are not read yet.
+/// Like [`newest_config`], but also considers the config blocks of pruned sources that are not read yet, if they can be
+/// verified from the genesis block.
 async fn newest_config_with(chain: &Chain, waiting: &mut [Waiting<'_>]) -> anyhow::Result<ChannelConfig> {
     let mut config = newest_config(chain)?;
     for ((_, origin), error) in waiting {
@@ -434,7 +447,7 @@ async fn newest_config_with(chain: &Chain, waiting: &mut [Waiting<'_>]) -> anyho
             continue;
         }
         let Some(newest) = origin.newest().await? else { continue };
-        // What is wrong with an origin is reported when it is read.
+        // Skip a source that fails here. Its fault is reported when its blocks are copied.
         let Ok(kept) = kept_below(chain, origin, newest + 1).await else { continue };
         let theirs = kept.blocks.into_iter().rev().find_map(|block| JoinBlock::decode(block).ok());
         if let Some(newer) = theirs.filter(|theirs| theirs.config.sequence() > config.sequence()) {
@@ -444,7 +457,7 @@ async fn newest_config_with(chain: &Chain, waiting: &mut [Waiting<'_>]) -> anyho
     Ok(config)
 }
 
-/// A chain that is read from sources that nobody has named.
+/// Fills a channel's ledger from the endpoints and anchor peers in its configuration, which the operator has not named.
 struct Unnamed<'a> {
     node: &'a StoppedNode,
     chain: &'a Chain,
@@ -482,7 +495,7 @@ impl Filling for Unnamed<'_> {
     }
 }
 
-/// The sources that name a newest block, each once. All are asked at the same time.
+/// The sources that answer a request for their newest block, without duplicates. All are asked at the same time.
 async fn answering(chain: &Chain, sources: Vec<Source>) -> Vec<Source> {
     let sources: BTreeMap<_, _> = sources.into_iter().rev().map(|source| (source.name().to_owned(), source)).collect();
     let answers =
@@ -497,7 +510,7 @@ async fn answering(chain: &Chain, sources: Vec<Source>) -> Vec<Source> {
     found
 }
 
-/// Names the block that an origin has failed to give, unless the origin is only pruned.
+/// Warns of the block that a source has failed to give, unless the source is only pruned.
 fn warn_of_lack(chain: &Chain, name: &str, error: &anyhow::Error) {
     let lack = match (error.downcast_ref::<Unreadable>(), error.downcast_ref::<Gap>()) {
         (Some(Unreadable::Damaged(number)), _) => format!("has a damaged block {number}"),
@@ -521,8 +534,8 @@ fn warn_of_set_aside(chain: &Chain, name: &str, source: &Ledger) {
     }
 }
 
-/// No other source's height shows where this one ended. It is no refusal, because the damage may have cost no block, or
-/// one that nobody else has.
+/// Warns if the ledger `source` is damaged at its end, so that its true height is unknown. That does not stop the
+/// recovery, because the damage may have cost no block, or one that nobody else has.
 fn warn_of_lost_end(chain: &Chain, name: &str, source: &Ledger) {
     if let Some(height) = source.cut_at().map(|height| height.max(chain.ledger.certified_height())) {
         chain.say(format!(
@@ -532,17 +545,18 @@ fn warn_of_lost_end(chain: &Chain, name: &str, source: &Ledger) {
     }
 }
 
-/// A fork does, and a failure of our own disk. So does damage where a verified block is to be stored, because the chain
-/// would end too early without it. A pruned or damaged block below the one that is checked does not: a source chooses
-/// which ones are looked at, and a later source may repair them. [`check_anchor`] refuses if a needed one is still lost.
+/// Must this error, met while reading an unnamed source, stop the recovery? A fork must, and a failure of our own disk.
+/// So must damage where a verified block is to be stored, because the chain would end too early. A pruned or damaged
+/// block of ours below the one being checked does not: the source chooses which ones are looked at, and a later source
+/// may repair them. [`check_anchor`] refuses if a needed one is still lost.
 fn stops_recovery(error: &anyhow::Error) -> bool {
     error.is::<Fork>()
         || error.is::<LedgerError>()
         || matches!(error.downcast_ref(), Some(HistoryError::Ledger(cause)) if !cause.is_damage())
 }
 
-/// Anybody can make a block 0, and sign blocks under it. So an empty ledger takes it only with headers that lead from
-/// it to the join block.
+/// Takes block 0 from a source into an empty ledger, but only with headers that lead from it to the join block. Anybody
+/// can make a block 0, and sign blocks under it.
 async fn take_genesis(chain: &Chain, source: &Source) -> anyhow::Result<()> {
     if chain.ledger.certified_height() > 0 {
         return Ok(());
@@ -556,7 +570,8 @@ async fn take_genesis(chain: &Chain, source: &Source) -> anyhow::Result<()> {
     Ok(chain.ledger.append(0, encoded)?)
 }
 
-/// Nothing vouches for a chain until it holds the join block.
+/// Fails unless the certified chain contains the join block, which alone vouches for it, and the blocks that a recovery
+/// needs are intact.
 pub(super) fn check_anchor(chain: &Chain) -> anyhow::Result<()> {
     chain.check_damage()?;
     let (number, height) = (chain.join.number, chain.ledger.certified_height());
@@ -567,7 +582,8 @@ pub(super) fn check_anchor(chain: &Chain) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Only our own copy vouches for a genesis block without a data hash.
+/// Passes a source's block on. A genesis block without a data hash must equal our own copy, because nothing else
+/// vouches for it.
 pub(super) fn vouched_for(chain: &Chain, theirs: Block) -> anyhow::Result<Block> {
     if !theirs.is_unhashed_genesis() {
         return Ok(theirs);
@@ -584,7 +600,8 @@ fn how_to_give_genesis(chain: &Chain) -> String {
     format!("move joined/{}.block out of the data folder, and give the genesis block with --join", chain.id())
 }
 
-/// An origin that has nothing new may still have another chain.
+/// Fails if a source's block differs from ours of the same number. A source that has no new blocks may still have
+/// another chain.
 fn compare(
     chain: &Chain,
     ledger: &Ledger,
@@ -598,7 +615,7 @@ fn compare(
     let before = VerifiedChain::below(ledger, number)?;
     check_link(&before, theirs)?;
     let theirs = before.verify(chain.id(), theirs).map_err(|why| origin.mismatch(number, &why))?;
-    // Anybody can make a genesis block.
+    // A different genesis block proves no fork, because anybody can make one.
     ensure!(number > 0, "it has another genesis block");
     bail!(Fork { number, ours: ours.header.hash().to_vec(), theirs: theirs.hash().to_vec() })
 }
@@ -620,7 +637,8 @@ pub(super) fn newest_config(chain: &Chain) -> anyhow::Result<ChannelConfig> {
     Ok(ChannelConfig::clone(&chain.end_before(chain.ledger.certified_height())?.config))
 }
 
-/// The folders of this channel in those that the operator has named. One that cannot be looked for fails when it is read.
+/// This channel's subfolder in each folder that the operator has named. A subfolder whose existence cannot be checked
+/// is included, and fails when it is read.
 fn folders_of(chain: &Chain, named: &[PathBuf]) -> Vec<PathBuf> {
     let (found, missing): (Vec<_>, _) =
         named.iter().map(|dir| dir.join(chain.id().as_str())).partition(|it| presence::is_dir(it).unwrap_or(true));

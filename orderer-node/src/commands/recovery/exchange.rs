@@ -1,4 +1,5 @@
-//! A channel's part of the folder that operators pass on. Nothing that is read from it is trusted.
+//! A channel's part of the folder that operators share or pass on during a disaster recovery. Nothing that is read from
+//! it is trusted.
 //!
 //! Lists of blocks and of signatures are `common.BlockData` messages, so that each is replaced as a whole.
 
@@ -42,7 +43,7 @@ impl Exchange {
         Ok(channels)
     }
 
-    /// Differs once an operator has written to the folder. It takes no lock.
+    /// A fingerprint of the operators' shared folder, which changes when an operator writes to it. Takes no lock.
     pub(super) fn stamp(folder: &Path) -> Stamp {
         let entries = |dir: PathBuf| fs::read_dir(dir).into_iter().flatten().flatten();
         let files = entries(folder.to_owned()).flat_map(|channel| entries(channel.path()));
@@ -59,7 +60,8 @@ impl Exchange {
         Block::decode(blocks.data.last()?.clone()).ok()?.header
     }
 
-    /// Notes that the channel orders again. It takes no lock, and the folder may have been passed on by now.
+    /// Marks the channel's recovery as finished in the operators' shared folder. Takes no lock and ignores errors,
+    /// because the folder may have been passed on by now.
     pub(super) fn note_finished(folder: &Path, channel: &ChannelId) {
         let dir = folder.join(channel.as_str());
         if check_plain(&dir).is_ok() {
@@ -84,7 +86,7 @@ impl Exchange {
         Ledger::open(&dir).with_context(|| format!("if {} is damaged, move it away and gather again", dir.display()))
     }
 
-    /// The blocks without certificate that consenters have left here.
+    /// The uncertified blocks that consenters have put into the operators' shared folder.
     pub(super) fn tails(&self) -> anyhow::Result<Vec<Block>> {
         let (mut blocks, mut bytes) = (Vec::new(), 0);
         for name in self.names(TAIL)? {
@@ -101,7 +103,7 @@ impl Exchange {
         if blocks.is_empty() { Ok(self.0.remove(&name)?) } else { self.write_list(&name, blocks) }
     }
 
-    /// The serialized identity of the node with this public key, if it has left it here.
+    /// The serialised identity of the node with this public key, if its operator has run `gather` on this folder.
     pub(super) fn attendance(&self, key: &[u8]) -> anyhow::Result<Option<Bytes>> {
         let identity = self.read(&attendance_name(key))?;
         Ok(identity.filter(|identity| identity.len() <= IDENTITY_BYTES_MAX))
@@ -120,7 +122,7 @@ impl Exchange {
     pub(super) fn write_peer(&self, address: &str, height: u64) -> anyhow::Result<()> {
         let name = format!("{PEER}{}", hex::encode(&Sha256::digest(address)[..8]));
         let note = serde_json::to_vec(&(address, height))?;
-        // Each write wakes the operators who wait.
+        // Write only if the note has changed, because each write wakes the commands of the operators who wait.
         if self.read(&name)?.is_none_or(|known| known != note) {
             self.0.replace(&name, NEW, &note)?;
         }
@@ -189,8 +191,8 @@ impl Exchange {
     }
 }
 
-/// Refuses a folder of somebody else that is or holds a symbolic link or a special file. Opening a ledger writes to it,
-/// and a link would lead that to the files of this node.
+/// Refuses a folder from somebody else that is or holds a symbolic link or a special file. Opening a ledger writes to
+/// it, and a link could redirect those writes to this node's own files.
 pub(super) fn check_plain(dir: &Path) -> anyhow::Result<()> {
     let check = |path: &Path, kind: fs::FileType| {
         ensure!(kind.is_dir() || kind.is_file(), "{} is a symbolic link or a special file: delete it", path.display());
@@ -218,7 +220,8 @@ pub(super) fn read_file(path: &Path) -> anyhow::Result<Bytes> {
     read().with_context(|| format!("cannot read {}", path.display()))
 }
 
-/// The hash of the recovery block covers all that comes before it.
+/// The start of the names of a proposal's signature files. It contains the hash of the recovery block, which covers all
+/// earlier blocks.
 fn signatures_prefix(proposal: &Proposal) -> String {
     format!("signatures-{}-", hex::encode(&proposal.end().previous_hash[..8]))
 }
@@ -227,7 +230,7 @@ fn attendance_name(key: &[u8]) -> String {
     format!("node-{}", hex::encode(&Sha256::digest(key)[..8]))
 }
 
-/// Bounds a tail too.
+/// The largest file that is read from the operators' shared folder. It also bounds a node's uncertified blocks.
 pub(super) const FILE_BYTES_MAX: u64 = 1 << 30;
 const TAILS_BYTES_MAX: u64 = 2 * FILE_BYTES_MAX;
 const IDENTITY_BYTES_MAX: usize = 64 << 10;

@@ -1,6 +1,7 @@
 //! A recovery in one command: each step is taken when [`next_step`] says that it is due.
 //!
-//! The folder is locked only during a look or a step, so the operators can share it, or pass it on.
+//! The operators' folder is locked only while it is inspected or a step runs, so the operators can share it, or pass it
+//! on.
 
 use std::collections::BTreeSet;
 use std::io::IsTerminal as _;
@@ -30,7 +31,7 @@ use crate::config::Config;
 use crate::data_folder::join_block::group_of;
 use crate::error_text::describe;
 
-/// What one look at the folder has led to.
+/// The result of one pass of the guided recovery over the operators' shared folder.
 enum Turn {
     Took(Step),
     /// The recovery waits. The text has a line for each channel.
@@ -39,19 +40,20 @@ enum Turn {
     Asks(BTreeSet<[u8; 32]>),
 }
 
-/// A copy of an old folder may not show that its recovery was finished. So those that have signed start first.
+/// This node must wait until the nodes that have signed the recovery run. Without them it cannot tell the shared folder
+/// from an old copy that does not show that its recovery was finished.
 #[derive(Debug, thiserror::Error)]
 #[error(
     "for the nodes that have signed to start. If this is the folder of an earlier recovery, stop, and use a new one"
 )]
 struct SignersAreDown;
 
-/// The state of one channel at one look at the folder.
+/// How far one channel's recovery has come, according to the operators' shared folder.
 struct Seen {
     progress: Progress,
     /// The recovery block.
     block: Option<Tip>,
-    /// Why the update does not count yet.
+    /// Why the config update in the folder is not authorised yet.
     refusal: String,
 }
 
@@ -68,7 +70,8 @@ impl GuideArgs {
 }
 
 impl StoppedNode {
-    /// Ends when this node has stored the recovery blocks, and returns their channels.
+    /// Takes each step of the recovery as it becomes due. Ends when this node has stored the recovery blocks, and
+    /// returns their channels.
     pub(crate) async fn guide(
         &mut self,
         admin: Option<&SigningIdentity>,
@@ -91,7 +94,8 @@ impl StoppedNode {
                 true => self.turn(admin, &before, &mut done).await,
             };
             if turn.as_ref().is_err_and(is_busy) {
-                // The look of another operator takes a moment, and a step may take hours.
+                // Another operator holds the folder's lock. Retry quietly at first, because an inspection takes only a
+                // moment. A step may take hours.
                 match free_at.elapsed() < LOOK_TIME_MAX {
                     true => tokio::time::sleep(RETRY_AFTER).await,
                     false => wait.pause("for another command that works on the folder").await?,
@@ -116,7 +120,7 @@ impl StoppedNode {
                 }
                 Err(error) if error.is::<SignersAreDown>() => {
                     wait.pause(&format!("{error:#}")).await?;
-                    // The operators of the other signers need the folder meanwhile.
+                    // Leave the shared folder unlocked for a while, because the other signers' operators need it.
                     tokio::time::sleep(Duration::from_secs(1)).await;
                 }
                 Err(error) => return Err(error),
@@ -133,7 +137,8 @@ impl StoppedNode {
         Ok(())
     }
 
-    /// `signed` has the recovery blocks that this command has signed.
+    /// Inspects the operators' shared folder, and takes the next step if one is due and confirmed. `signed` has the
+    /// recovery blocks that this command has signed.
     async fn turn(
         &mut self,
         admin: Option<&SigningIdentity>,
@@ -177,7 +182,8 @@ impl StoppedNode {
         self.take(step, &due, done).await.map(|()| Turn::Took(step))
     }
 
-    /// Empty nodes that start from the folder of an earlier recovery would begin its group a second time.
+    /// Refuses the shared folder of a recovery that was finished earlier. Empty nodes that start from it would found
+    /// its group a second time.
     async fn check_not_outdated(&self, chain: &Chain, recovery: Tip) -> anyhow::Result<()> {
         let height = chain.ledger.certified_height();
         let is_finished = height > recovery.number + 1 || chain.exchange.is_finished()?;
@@ -196,7 +202,8 @@ impl StoppedNode {
         )
     }
 
-    /// Takes the folder's blocks, and lets the administrator sign.
+    /// Copies new blocks from the operators' shared folder, and finds out how far the channel's recovery has come. If
+    /// `admin` is given, also signs the config update.
     async fn look(
         &self,
         chain: &Chain,
@@ -223,11 +230,13 @@ impl StoppedNode {
         }
         if let Some(proposal) = &standing_proposal(chain, &end)? {
             *block = Some(tip_of(proposal.end()));
-            // The tail may hold a change of consenters, and then those before it sign too.
+            // The uncertified blocks may hold a change of consenters. Then the consenters from before the change sign
+            // too.
             let groups = chain.groups(proposal)?;
             progress.me = groups.iter().rev().skip(1).find_map(|group| self.own_id(group));
             (progress.is_proposed, progress.signed) = (true, chain.exchange.signers(proposal)?);
-            // The file under this node's id may be damaged or forged, so each run signs once.
+            // Count this node as a signer only if this run has signed, because the file under its id may be damaged or
+            // forged.
             progress.signed.retain(|id| Some(*id) != progress.me || signed.contains(&proposal.end().previous_hash));
             progress.is_certified = match certify_all(chain, proposal) {
                 Err(error) if error.is::<Fork>() => return Err(error),
@@ -289,7 +298,7 @@ impl Seen {
     }
 }
 
-/// Marks the folder as used for these channels.
+/// Marks the recovery of these channels as finished in the operators' shared folder.
 pub(crate) fn note_finished(request: &Request, channels: &[ChannelId]) {
     for id in channels {
         Exchange::note_finished(&request.folder, id);

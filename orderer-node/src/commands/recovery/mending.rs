@@ -18,7 +18,7 @@ use crate::ledgers::repair::{ends_of, verify};
 use crate::ledgers::statement;
 
 impl StoppedNode {
-    /// Takes what this source has. Another one may have the rest.
+    /// Replaces the ledger's damaged blocks from this source, as far as it has them. Another source may have the rest.
     pub(super) async fn mend(&self, chain: &Chain, name: &str, origin: &mut BlockReader<'_>) {
         if !chain.ledger.needs_repair() || !matches!(origin.newest().await, Ok(Some(_))) {
             return;
@@ -49,7 +49,8 @@ impl StoppedNode {
     }
 }
 
-/// Reads the run twice, because only the block behind the run vouches for it, and a run may not fit into memory.
+/// Replaces a range of lost blocks. The range is read twice, first for its hashes, because only the block after it
+/// vouches for it and it may not fit into memory.
 async fn mend_run(chain: &Chain, origin: &mut BlockReader<'_>, run: Range<u64>) -> anyhow::Result<()> {
     let ((mut verified, last_hash), mut hashes) = (ends_of(&chain.ledger, &run)?, Vec::<[u8; 32]>::new());
     for number in run.clone() {

@@ -65,14 +65,15 @@ impl StoppedNode {
     }
 
     async fn take(&self, step: Step, chains: &[Chain], done: &mut dyn FnMut(Done)) -> anyhow::Result<()> {
-        // A source may have none of the channels that are due in a guided recovery.
+        // Skip this check for the later steps of a guided recovery: those work only on the channels that are due, and a
+        // source may have none of them.
         if step == Step::Gather || self.request.step == Some(Step::Propose) {
             self.check_named(chains).await?;
         }
         if step == Step::Gather {
             self.gather_blocks(chains).await?;
         }
-        // A fence holds for all channels of a group, so none is signed unless all can be.
+        // Giving up a group stops all its channels, so none is signed unless all can be.
         if step == Step::Sign {
             for chain in chains {
                 self.prepare_signing(chain).await.with_context(|| format!("channel {}", chain.id()))?;

@@ -21,7 +21,7 @@ use crate::client::{Content, DeliverClient, Position, Seek};
 use crate::ledgers::queries::single_block;
 use crate::ledgers::sources::{Source, has_status};
 
-/// Where blocks are read. None of them is verified yet.
+/// A source of blocks for a recovery. Its blocks are not verified yet.
 pub(super) enum BlockReader<'a> {
     /// An orderer or a peer. Holds the open stream, if any, and the number of the block that comes next on it.
     Deliver(&'a Source, Option<Box<(DeliverClient, u64)>>),
@@ -29,7 +29,7 @@ pub(super) enum BlockReader<'a> {
     Files(BTreeMap<u64, PathBuf>),
 }
 
-/// A ledger or an archive cannot give a block. Another origin may.
+/// A ledger or an archive cannot give a block. Another source may.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Unreadable {
     #[error(
@@ -58,7 +58,7 @@ impl BlockReader<'_> {
         Ok(Self::Files(files))
     }
 
-    /// The number of its newest block. None if it has no block.
+    /// The number of the source's newest block. `None` if it has no block.
     pub(super) async fn newest(&self) -> anyhow::Result<Option<u64>> {
         Ok(match self {
             Self::Deliver(source, _) => Some(number_at(source, Position::Newest).await?),
@@ -67,8 +67,8 @@ impl BlockReader<'_> {
         })
     }
 
-    /// The block from which on it has all. None if it can only continue a chain: files, or a peer that has joined from a
-    /// snapshot, which does not tell where it begins.
+    /// The first block of the source's unbroken chain. `None` for block files, and for a peer that has joined from a
+    /// snapshot and does not tell where it begins. Such sources can only continue a chain.
     pub(super) async fn first(&self) -> anyhow::Result<Option<u64>> {
         match self {
             Self::Deliver(source, _) => if_found(number_at(source, Position::Oldest).await),
@@ -77,8 +77,8 @@ impl BlockReader<'_> {
         }
     }
 
-    /// Does the origin have this block and those that follow? `number` must not be beyond the origin's newest block. A
-    /// gap among files is an error later.
+    /// Does the source have this block and those that follow? `number` must not be beyond the source's newest block. A
+    /// gap among block files shows only later, as an error.
     pub(super) async fn continues_at(&mut self, number: u64) -> anyhow::Result<bool> {
         match (self.first().await?, &*self) {
             (Some(first), _) => Ok(first <= number),
@@ -87,7 +87,8 @@ impl BlockReader<'_> {
         }
     }
 
-    /// Block `number`, without what a peer has added. Those up to `last` are asked for with it.
+    /// Reads block `number`, without the metadata that a peer has added. A Deliver source is asked for all blocks up to
+    /// `last` in the same request.
     pub(super) async fn block(&mut self, number: u64, last: u64) -> anyhow::Result<Block> {
         let mut block = match self {
             Self::Deliver(source, stream) => {
@@ -110,7 +111,8 @@ impl BlockReader<'_> {
             Self::Files(files) => {
                 let path = files.get(&number).ok_or(Unreadable::Absent(number))?;
                 match read_block(path) {
-                    // A missing permission would hit every file, and the archive would pass without being compared.
+                    // Do not treat a missing permission as damage. It would hit every file, and the archive would pass
+                    // without being compared.
                     Err(error) if is_denied(&error) => return Err(error),
                     read => read.context(Unreadable::Damaged(number))?,
                 }
@@ -122,14 +124,15 @@ impl BlockReader<'_> {
         Ok(block)
     }
 
-    /// The error for a block that fails verification. A file has no checksum, so only that shows some of its damage.
+    /// The error for a block that fails verification. For a block file that counts as damage, because files have no
+    /// checksum that would reveal it earlier.
     pub(super) fn rejection(&self, number: u64, why: &str) -> anyhow::Error {
         let error = anyhow::Error::msg(with_number(number, why));
         if matches!(self, Self::Files(_)) { error.context(Unreadable::Damaged(number)) } else { error }
     }
 
-    /// The same for a block whose header differs from ours. It is not [`Unreadable`], or misnamed files and the archive of
-    /// another chain would pass.
+    /// The error for an invalid block whose header differs from ours. It is not [`Unreadable`], or misnamed files and
+    /// the archive of another chain would be skipped silently.
     pub(super) fn mismatch(&self, number: u64, why: &str) -> anyhow::Error {
         let why = with_number(number, why);
         let file = if let Self::Files(files) = self { files.get(&number) } else { None };
@@ -153,13 +156,14 @@ impl BlockReader<'_> {
     }
 }
 
-/// Most reasons name the block already.
+/// Prefixes a reason with the block number, unless it begins with that already.
 fn with_number(number: u64, why: &str) -> String {
     let prefix = format!("block {number}: ");
     format!("{prefix}{}", why.strip_prefix(prefix.as_str()).unwrap_or(why))
 }
 
-/// An empty file decodes too, and so does one whose entries have changed.
+/// Reads a block file, and checks its header and data hash. Decoding alone would also accept an empty file, or changed
+/// entries.
 fn read_block(path: &Path) -> anyhow::Result<Block> {
     let block = Block::decode(read_file(path)?)?;
     let header = block.header.as_ref().context("it has no header")?;
@@ -174,7 +178,7 @@ fn is_denied(error: &anyhow::Error) -> bool {
 /// Opens a ledger that the operator has named. It may be the last copy, so repairs stay in memory.
 pub(super) fn open_named_ledger(dir: &Path) -> anyhow::Result<(Ledger, Option<TornTail>)> {
     check_plain(dir)?;
-    // Any other folder would open as an empty ledger.
+    // Require a ledger's files, because any other folder would open as an empty ledger.
     let is_of_ledger = |name: &String| name == "pruned" || Path::new(name).extension().is_some_and(|it| it == "seg");
     ensure!(
         names_unless_fabric(dir)?.iter().any(is_of_ledger),
@@ -182,7 +186,8 @@ pub(super) fn open_named_ledger(dir: &Path) -> anyhow::Result<(Ledger, Option<To
          frontend, give files named NUMBER.block with --blocks, or leave it out",
         dir.display()
     );
-    // A guided recovery would take a busy disk for another operator's turn, and wait.
+    // Report a locked source as `InUse`. A guided recovery would take a plain busy error for another operator's lock on
+    // the shared folder, and wait.
     let disk = OverlayDisk::open(dir).map_err(|error| match error.source.kind() {
         ErrorKind::ResourceBusy => LedgerError::InUse { dir: dir.to_owned() },
         _ => error.into(),
@@ -207,7 +212,8 @@ fn names_unless_fabric(dir: &Path) -> anyhow::Result<Vec<String>> {
 }
 
 async fn number_at(source: &Source, position: Position) -> anyhow::Result<u64> {
-    // A pruned orderer begins a range of several blocks at its first, and answers a range of one with block 0.
+    // Always ask up to the newest block. A pruned orderer begins such a range at its first block, but answers a request
+    // for only the oldest with block 0.
     let seek = Seek { from: position, to: Position::Newest, content: Content::Blocks };
     let mut blocks = source.open(seek, ANSWER_TIMEOUT).await?;
     let block = match position {

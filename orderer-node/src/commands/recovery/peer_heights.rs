@@ -16,8 +16,8 @@ impl StoppedNode {
     }
 }
 
-/// Says how high a peer may be, and what the folder tells of peers. A tail does not count: a peer may have other blocks
-/// under its numbers.
+/// Prints the highest height that a peer may have, and the peers' heights that operators have recorded. Uncertified
+/// blocks do not count: a peer may have other blocks under their numbers.
 pub(super) fn say_peers(chain: &Chain) -> anyhow::Result<()> {
     let (height, read) = (chain.ledger.certified_height(), chain.exchange.peers()?);
     for (address, theirs) in &read {

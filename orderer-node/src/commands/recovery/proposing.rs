@@ -24,7 +24,8 @@ use crate::data_folder::join_block::group_of;
 use crate::groups::consenter_name::ConsenterName;
 
 impl StoppedNode {
-    /// The first half of `gather`, for all channels: only then is it known whom the operator has named.
+    /// The first half of `gather`: reads the blocks of all channels. Only then can the consenters named by `--without`
+    /// and `--absent` be checked.
     pub(super) async fn gather_blocks(&self, chains: &[Chain]) -> anyhow::Result<()> {
         let mut configs = Vec::new();
         for chain in chains {
@@ -42,7 +43,8 @@ impl StoppedNode {
                 );
             }
         }
-        // The names were good when a channel was recovered, and that may have removed the nodes.
+        // Skip the check of the names if a channel is recovered already. They were valid then, and its update may have
+        // removed those nodes.
         let Some(configs) = configs.into_iter().collect::<Option<Vec<_>>>() else { return Ok(()) };
         for (flag, names) in [("--without", &self.request.without), ("--absent", &self.request.guide.absent)] {
             for name in names {
@@ -52,7 +54,8 @@ impl StoppedNode {
         Ok(())
     }
 
-    /// The second half.
+    /// The second half of `gather`, for one channel: drafts the config update, and reports where the certified chain
+    /// ends.
     pub(super) fn gather(&self, chain: &Chain, now: SystemTime) -> anyhow::Result<Tip> {
         if let Some(tip) = chain.recovered()? {
             return Ok(tip);
@@ -104,7 +107,8 @@ impl StoppedNode {
         Ok(tip)
     }
 
-    /// Drafts the update, unless the folder has one that will do: administrators may have signed that.
+    /// Drafts the recovery's config update. A suitable one in the shared folder is kept, because administrators may
+    /// have signed it.
     fn draft(&self, chain: &Chain, end: &ChainEnd, now: SystemTime) -> anyhow::Result<()> {
         let config = &end.config;
         let lost: Vec<_> = config.consenters().iter().filter(|it| self.request.removes(it)).collect();
@@ -138,7 +142,7 @@ impl StoppedNode {
     pub(super) fn update(&self, config: &ChannelConfig, incarnation: NonZeroU32) -> anyhow::Result<Bytes> {
         let mut desired = config.bundle().tree().clone();
         set_incarnation(&mut desired, incarnation)?;
-        // On type etcdraft ids are positions, so the last one goes first.
+        // Remove consenters from last to first, because on type etcdraft an id is a position in the list.
         for consenter in config.consenters().iter().rev().filter(|it| self.request.removes(it)) {
             remove_consenter(&mut desired, &ConsenterSelector::Id(consenter.id))?;
         }
@@ -153,8 +157,8 @@ impl StoppedNode {
                 self.read_unnamed(chain).await
             };
             let (read, height) = (read.await, chain.ledger.height());
-            // The sources may have filled the gap before the blocks in this node's `damaged-*` files, and those may fill
-            // the gap before a pruned source.
+            // Take back the blocks in this node's `damaged-*` files, and repeat if that adds any. The sources may have
+            // filled the gap before those blocks, which in turn may fill the gap before a pruned source.
             chain.ledger.take_back_set_aside()?;
             if chain.ledger.height() == height {
                 read?;
@@ -172,7 +176,8 @@ impl StoppedNode {
         Ok(recovered)
     }
 
-    /// Puts what this node has into the folder. Returns the tail of all operators, and the end of the chain with it.
+    /// Puts this node's blocks into the operators' shared folder. Returns the merged uncertified blocks of all
+    /// operators, and the end of the chain after them.
     async fn contribute(&self, chain: &Chain) -> anyhow::Result<(ChainEnd, Vec<Block>)> {
         self.share(chain).await?;
         let end = chain.end_before(chain.ledger.certified_height())?;
@@ -181,7 +186,7 @@ impl StoppedNode {
             let own = self.tail(chain)?;
             chain.exchange.write_tail(consenter.id, &merge_tails(end.next, own.blocks).map_err(differ)?)?;
         }
-        // Last, because others then stop waiting for its tail.
+        // Record this node's attendance last, because the other operators then stop waiting for its uncertified blocks.
         self.attend(chain)?;
         with_tails(chain)
     }
@@ -199,7 +204,8 @@ impl StoppedNode {
     }
 }
 
-/// The end of the chain with the tail of all operators, and that tail.
+/// Merges the uncertified blocks that all operators have shared. Returns the end of the chain after those blocks, and
+/// the blocks.
 pub(super) fn with_tails(chain: &Chain) -> anyhow::Result<(ChainEnd, Vec<Block>)> {
     let mut end = chain.end_before(chain.ledger.certified_height())?;
     let tail = merge_tails(end.next, chain.exchange.tails()?).map_err(differ)?;
@@ -225,9 +231,9 @@ pub(super) fn outcome(config: &ChannelConfig, update: &Bytes) -> anyhow::Result<
     Ok(Outcome::of(config.bundle(), &envelope, ExpiryCheck::Skip)?.config().map_err(Clone::clone)?.clone())
 }
 
-/// The folder's proposal, unless it is outdated. Once a node has signed it, that node signs no other after the same
-/// blocks. So from then on only a certified block replaces it, and neither a longer tail nor an update with other
-/// consenters does.
+/// The proposal in the operators' shared folder, unless it is outdated. A node that has signed a proposal signs no
+/// other after the same blocks. So once it has a signature, only a conflicting certified block outdates it: more
+/// uncertified blocks or an update with other consenters do not.
 pub(super) fn standing_proposal(chain: &Chain, end: &ChainEnd) -> anyhow::Result<Option<Proposal>> {
     if chain.exchange.proposal()?.is_none() {
         return Ok(None);
@@ -237,7 +243,8 @@ pub(super) fn standing_proposal(chain: &Chain, end: &ChainEnd) -> anyhow::Result
     let fits =
         |tip: Tip| proposal.consent(&Memory { held: vec![(tip.number, tip.header_hash)], ..Memory::default() }).is_ok();
     let is_signed = !chain.exchange.signatures(&proposal)?.is_empty();
-    // A draft that was made anew does not outdate a proposal that was copied here.
+    // Only an update that changes the consenters differently outdates the proposal. One that was merely drafted again
+    // does not, as when the proposal was copied here.
     let drafted = chain.exchange.update()?.and_then(|update| outcome(&end.config, &update).ok());
     let is_overtaken = drafted.is_some_and(|drafted| {
         drafted.consenters() != end.config.consenters() && drafted.consenters() != proposal.end().config.consenters()

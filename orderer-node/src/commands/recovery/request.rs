@@ -54,12 +54,12 @@ pub(crate) struct Request {
     pub(crate) guide: GuideArgs,
 }
 
-/// What a step has done to a channel.
+/// The result of one recovery step for one channel.
 #[derive(Debug)]
 pub(crate) struct Done {
     pub(crate) step: Step,
     pub(crate) channel: ChannelId,
-    /// The recovery block; for `gather`, the newest certified one.
+    /// The number of the recovery block; for `gather`, of the newest certified block.
     pub(crate) block: u64,
     pub(crate) hash: [u8; 32],
 }

@@ -1,7 +1,8 @@
-//! What a node that runs has of a recovery. Its ledgers are locked, so the command asks it.
+//! Finds out whether a running node has stored the recovery blocks. Its ledgers are locked, so `orderer recover` asks
+//! the node.
 //!
-//! `GET /block-hash/CHANNEL/NUMBER` on the status socket answers 200 with the header hash in hexadecimal, or with nothing
-//! if the node lacks that block. It answers 409 with the reason while the channel's ledger is not open.
+//! `GET /block-hash/CHANNEL/NUMBER` on the status socket answers 200 with the header hash in hexadecimal, or with
+//! nothing if the node lacks that block. It answers 409 with the reason while the channel's ledger is not open.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -49,7 +50,7 @@ pub(crate) async fn recovered_channels(request: &Request, socket: &Path) -> anyh
     Ok(channels)
 }
 
-/// What the status socket answers beside the status.
+/// The status socket's route by which `orderer recover` asks for a block's hash.
 pub(crate) fn routes(health: Arc<Health>) -> Router {
     Router::new().route("/block-hash/{channel}/{number}", get(on_block_hash)).with_state(health)
 }
@@ -65,7 +66,7 @@ async fn on_block_hash(
     }
 }
 
-/// May read a file.
+/// The header hash of a block, or `None` if the node lacks the block. May read a file.
 fn block_hash(health: &Health, channel: &str, number: u64) -> anyhow::Result<Option<[u8; 32]>> {
     let id = ChannelId::new(channel)?;
     if health.service(&id).is_none_or(|service| service.info.height <= number) {

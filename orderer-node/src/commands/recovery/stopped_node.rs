@@ -34,7 +34,8 @@ pub(crate) struct StoppedNode {
     pub(super) puller: Puller,
     /// Reads from peers.
     pub(super) reader: Puller,
-    /// In a recovery without a step: the only recovery blocks that may be signed or stored, by their hashes.
+    /// In a guided recovery, the hashes of the recovery blocks that the operator has confirmed. No others may be signed
+    /// or stored.
     pub(super) confirmed: Option<BTreeSet<[u8; 32]>>,
 }
 
@@ -44,7 +45,7 @@ impl StoppedNode {
         check_not_deleted(&request.folder, &config.data_dir).context("name another folder with --folder")?;
         let locked = lock_if_used(&config.data_dir)?;
         check_first_use(&config.data_dir, FirstUse::Recovery)?;
-        // Check more than the joined channels, because a recovery may join others.
+        // Check every channel that the request allows, not only the joined ones, because a recovery may join others.
         check_ledgers(&config.data_dir, |id| request.channel.is_empty() || request.channel.contains(id))?;
         folders::check_for_command(&config.data_dir, config.journal_dir.as_deref())?;
         let (store, joins) = locked.map_or_else(|| lock(&config.data_dir), Ok)?;

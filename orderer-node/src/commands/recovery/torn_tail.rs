@@ -1,4 +1,4 @@
-//! Measures what an opening cuts off the end of a ledger, for `recover` and `verify`.
+//! Measures the incomplete write that opening a ledger cuts off its end, for the commands `recover` and `verify`.
 
 use std::fmt;
 use std::sync::Arc;
@@ -11,7 +11,8 @@ use replica_host::disk::Disk;
 pub(crate) struct TornTail(u64);
 
 impl TornTail {
-    /// Opens the ledger with `open`, on a disk that should keep changes to itself.
+    /// Opens the ledger with `open`, and returns how much that cut off. `disk` should keep changes in memory, so that
+    /// the files stay as they are.
     pub(crate) fn measure(
         disk: &Arc<dyn Disk>,
         open: impl FnOnce(Arc<dyn Disk>) -> Result<Ledger, LedgerError>,

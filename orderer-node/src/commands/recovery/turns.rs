@@ -2,7 +2,7 @@
 //! (docs/internals/disaster-recovery.md#sources-that-nobody-has-named).
 //!
 //! A source that answers just in time would keep the others waiting, so each is cut off at the end of its turn. The
-//! turns grow, because a repair and a proof begin anew in each.
+//! turns grow, because a repair, or the proof of a genesis block, begins anew in each turn.
 
 use std::time::Duration;
 
@@ -31,7 +31,8 @@ pub(super) async fn take_turns<F: Filling>(
     let mut slow = bounded_rounds(ledger, endpoints).await?;
     let peers = peers.await?;
     slow.extend(bounded_rounds(ledger, peers).await?);
-    // An empty or damaged ledger cannot do without them, however slow they are. Nor is one left that gives blocks.
+    // Keep reading the slow sources, with ever longer turns, while the ledger is empty or damaged, or while they still
+    // add blocks.
     let (mut height, mut turn) = (ledger.height(), LONG_TURN);
     while !slow.is_empty() && (height == 0 || height < ledger.height() || ledger.is_damaged()) {
         (height, turn) = (ledger.height(), turn.saturating_mul(2));
@@ -40,7 +41,8 @@ pub(super) async fn take_turns<F: Filling>(
     Ok(slow)
 }
 
-/// Goes on until a round of long turns adds no block. Returns the sources that were cut off in it.
+/// Reads the sources in rounds, with growing time limits, until all are finished or a round at the longest limit adds
+/// no block. Returns the sources that were cut off in the last round.
 async fn bounded_rounds<F: Filling>(ledger: &F, mut sources: Vec<F::Source>) -> anyhow::Result<Vec<F::Source>> {
     let mut turn = TURN_MIN;
     while !sources.is_empty() {
@@ -54,7 +56,7 @@ async fn bounded_rounds<F: Filling>(ledger: &F, mut sources: Vec<F::Source>) -> 
     Ok(sources)
 }
 
-/// Returns the sources that were cut off.
+/// Reads each source for at most `turn`. Returns the sources that were cut off.
 async fn round<F: Filling>(ledger: &F, sources: Vec<F::Source>, turn: Duration) -> anyhow::Result<Vec<F::Source>> {
     let mut unfinished = Vec::new();
     for source in sources {

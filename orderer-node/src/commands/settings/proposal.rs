@@ -15,7 +15,7 @@ use frontend_shim::channels::settings::ChannelSettings;
 use replica_host::settings::{FaultModel, WrittenSettings};
 use serde::{Deserialize, Serialize};
 
-/// What a node tells about a channel for a proposal.
+/// A channel's configuration, level and shared settings, as a node sends them to `orderer settings --propose`.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct InForce {
     /// The `Config` message, hexadecimal.
@@ -68,17 +68,19 @@ impl InForce {
 }
 
 impl Changes {
-    /// Writes the update to `out`, and says what it changes and means.
+    /// Writes the config update to `out`, and appends the old and the new settings to `report`.
     pub(super) fn propose(self, in_force: &InForce, out: &Path, report: &mut String) -> anyhow::Result<()> {
         let config = in_force.config().context("the configuration that the node has sent")?;
         let channel = config.channel_id();
-        // The configuration is the newer of the two while the channel moves.
+        // Prefer the settings that the configuration names. While the channel moves, they are newer than those of the
+        // running group.
         let (present, interval) = match config.named_settings() {
             Some(named) => (named.group(), Some(named.checkpoint_interval())),
             None => (&in_force.settings.settings, in_force.settings.checkpoint_interval),
         };
         let ids: Vec<u32> = config.consenters().iter().map(|consenter| consenter.id).collect();
-        // What does not fit the consenters is not in force, and would be refused.
+        // Drop the settings that do not fit the present consenters. They are not in force, and an update that kept them
+        // would be refused.
         let mut kept = WrittenSettings::from(present.settle(&ids).in_force);
         kept.leaders = Some(present.leaders().iter().copied().filter(|id| ids.contains(id)).collect());
         let new_interval = self.checkpoint_interval.or(interval).context("name --checkpoint-interval")?;
@@ -101,7 +103,7 @@ impl Changes {
 
     fn over(self, kept: WrittenSettings) -> WrittenSettings {
         let heavy = self.heavy.map(|ids| ids.0);
-        // Either of the two takes the weights away.
+        // `--delta 0` or `--heavy none` alone removes the weights, so the other of the two is not kept.
         let is_flat = self.delta == Some(0) || heavy.as_ref().is_some_and(Vec::is_empty);
         WrittenSettings {
             fault_model: self.fault_model.or(kept.fault_model),

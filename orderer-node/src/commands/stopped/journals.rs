@@ -1,7 +1,7 @@
 //! Finds the blocks that a stopped node may have signed and whose certificates it lacks.
 //!
-//! A signature leaves before the ledger is synced, but never before the journal is. So the journal is executed again
-//! from the newest checkpoint, as at a start.
+//! A node may send its block signature before the ledger is synced, but never before the journal is. So the journal is
+//! executed again from the newest checkpoint, as at a start.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -44,24 +44,27 @@ pub(crate) struct Journals<'a> {
 /// What a node knows beyond its certified chain.
 #[derive(Debug, Default)]
 pub(crate) struct Tail {
-    /// The blocks in the ledger and its backlog, then those from the journal. The two may overlap.
+    /// The uncertified blocks in the ledger and those that wait to be appended to it, then the blocks from the journal.
+    /// The lists may overlap.
     pub blocks: Vec<Block>,
-    /// The numbers and hashes of these blocks, and of one that only a checkpoint names.
+    /// The numbers and hashes of all uncertified blocks, including one that only a checkpoint names.
     pub held: Vec<(u64, Hash)>,
-    /// Does one of its groups hold an envelope of the channel that is in no block yet?
+    /// Does one of the channel's groups hold an envelope of it that is in no block yet?
     pub has_waiting: bool,
     /// The folder of a journal that is empty or damaged.
     pub lost_journal: Option<PathBuf>,
-    /// Has a group made decisions of which this node has no journal? Its ledger may then lack blocks that it has signed.
+    /// Has a group made decisions of which this node has no journal? Its ledger may then lack blocks that it has
+    /// signed.
     pub lacks_past: bool,
     bytes: u64,
     bytes_max: u64,
 }
 
-/// Executes what a replica delivers.
+/// Executes the decisions of a replayed journal, to collect the blocks that they produce.
 struct Execution<'a> {
     of: &'a Journals<'a>,
-    /// While the name has a lower one, the state has an earlier chain.
+    /// The sequence base of the joined chain. While the group's state has a lower base for the channel name, it holds
+    /// an earlier chain of that name, whose blocks are ignored.
     base: u64,
     ordering: Ordering,
     ahead: Ahead,
@@ -89,10 +92,12 @@ impl Journals<'_> {
         present.iter().try_for_each(|span| self.read(span, &mut tail))?;
         let fenced = self.store.fenced().unwrap_or_default();
         for (span, next) in former.iter().zip(&spans[1..]).rev() {
-            // The blocks of a former group do not count, and damage in its journal stops nothing.
+            // Read a former group's journal only for envelopes that still wait. Its blocks do not count, and its damage
+            // is ignored.
             let mut other = Tail { bytes_max, ..Tail::default() };
             drop(self.read(span, &mut other));
-            // A recovery has abandoned what its old group held. A node that took no part in it has no fence.
+            // Waiting envelopes do not count if a recovery has abandoned the group. A node that took no part in the
+            // recovery has not fenced the group, so check for a recovery block too.
             let last = self.ledger.read(next.founded_at.number)?.map(|it| Block::decode(it.encoded())).transpose()?;
             let is_fenced =
                 span.group(&self.config.group_settings).is_ok_and(|group| fenced.contains(&group.plain_id()));
@@ -168,12 +173,13 @@ impl Journals<'_> {
             }
             actions.drain(..).try_for_each(|action| execution.perform(action))?;
         }
-        // Its first event makes a replica deliver again what it had delivered tentatively.
+        // Wake the replica: its first event makes it deliver again what it had delivered tentatively.
         let mut replica = recovered.finish(&mut actions);
         execution.tail.lacks_past |= replica.is_silent() && self.store.notes().has_begun(group.id());
         replica.handle(Time(0), Event::Wake, &mut actions);
         actions.into_iter().try_for_each(|action| execution.perform(action))?;
-        // The journal also has requests that were delivered before the checkpoint.
+        // Also require pending requests at the replica, because the journal holds requests that were delivered before
+        // the checkpoint, which only look undelivered.
         let has_pending = !execution.undelivered.is_empty() && replica.pending().0 > 0;
         execution.tail.has_waiting |= has_pending || execution.ordering.open_cut(self.id).is_some();
         Ok(())

@@ -1,4 +1,4 @@
-//! What commands need that work on a node which does not run.
+//! Helpers for the commands that work on the data folder of a stopped node.
 
 pub(super) mod journals;
 pub(crate) mod owner;
@@ -59,7 +59,7 @@ impl LoadedKeys {
         Puller::new(Arc::clone(&self.identity), &self.client_tls, self.server_tls.as_ref())
     }
 
-    /// A token is closed in order, whatever the work gives.
+    /// Loads the node's keys, runs `work`, and closes the HSM token cleanly even if `work` fails.
     pub(super) fn with<T>(config: &Config, work: impl FnOnce(&Self) -> anyhow::Result<T>) -> anyhow::Result<T> {
         let loaded = Self::load(config)?;
         let done = work(&loaded);
@@ -83,7 +83,8 @@ pub(super) async fn running(group: &OrderingGroup, config: &Config, client_tls: 
     group.view().replicas().zip(answers).filter_map(|(member, runs)| runs.then_some(member)).collect()
 }
 
-/// The lock covers only one data folder. A node that runs on another one has the same keys.
+/// Fails if this consenter answers at its address. The data folder's lock cannot show that, because a node with the
+/// same keys may run on another folder.
 pub(super) fn check_not_running(group: &OrderingGroup, me: Option<ReplicaId>, running: Voters) -> anyhow::Result<()> {
     let Some(us) = me.filter(|me| running.contains(*me)).and_then(|me| group.consenter(me)) else { return Ok(()) };
     bail!("this consenter runs at {}: stop it, and give this command the configuration that it runs with", us.address())
@@ -101,14 +102,15 @@ pub(super) fn read_join_block(path: &Path) -> anyhow::Result<JoinBlock> {
     read().with_context(|| format!("join block {}", path.display()))
 }
 
-/// Could this block of the settings begin a removed channel again? That depends on the level of the group, which only a
-/// start knows. So a command does not keep the block, or the start would take it for an administrator's.
+/// Could joining this block, which the settings name, restart a channel that was removed here? That depends on the
+/// group's level, which only a starting node knows. So a command must not store the block, or the node would take it
+/// for an administrator's join.
 pub(super) fn is_left_to_start(configured: &JoinBlock, notes: &Notes) -> bool {
     !notes.may_join_unasked(configured.config.channel_id(), configured.number, true)
 }
 
-/// The node cannot start for as long as the store lives. A command calls [`lock_if_used`] first, and
-/// [`export_mark::check_first_use`] if that gives nothing.
+/// Locks the data folder, so that the node cannot start while the returned store lives. A command calls
+/// [`lock_if_used`] first, and [`export_mark::check_first_use`] if that gives nothing.
 pub(super) fn lock(data_dir: &Path) -> anyhow::Result<(JoinStore, StoredJoins)> {
     JoinStore::open(&data_dir.join(JOINED)).map_err(|error| {
         let is_busy = error.source.kind() == ErrorKind::ResourceBusy;
@@ -117,11 +119,11 @@ pub(super) fn lock(data_dir: &Path) -> anyhow::Result<(JoinStore, StoredJoins)> 
     })
 }
 
-/// The same, unless no node has run with this data folder. The lock is a file, which would tell the next start that one
-/// has. Refuses a folder that was exported, so that no command has to remember that.
+/// Locks the data folder, unless no node has run with it: the lock file would tell the next start that one has. Also
+/// refuses a folder that was exported, so that no command can forget that check.
 pub(super) fn lock_if_used(data_dir: &Path) -> anyhow::Result<Option<(JoinStore, StoredJoins)>> {
     let locked = lock_even_if_exported(data_dir)?;
-    // Under the lock, no export can end after the look.
+    // Check for an export after locking, so that none can finish between the check and the command.
     export_mark::check_not_exported(data_dir)?;
     Ok(locked)
 }
@@ -137,10 +139,10 @@ pub(super) fn lock_even_if_exported(data_dir: &Path) -> anyhow::Result<Option<(J
 
 /// Prints a line for the operator. A closed output stops no step.
 pub(super) fn say(channel: &ChannelId, line: impl Display) {
-    // Sources choose some of the words.
+    // Keep the output on one line, because remote sources choose some of its words.
     let line = in_one_line(line.to_string().into());
     let _ = writeln!(std::io::stdout(), "{channel}: {line}");
 }
 
-/// A node that works answers sooner.
+/// How long a consenter may take to accept a connection before it counts as stopped.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(3);

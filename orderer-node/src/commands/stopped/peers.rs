@@ -33,7 +33,8 @@ pub(crate) struct PeerArgs {
 }
 
 impl PeerArgs {
-    /// What is not named is the node's.
+    /// Builds the client that reads from peers. It uses the node's signing and TLS identities unless the flags name
+    /// others.
     pub(crate) fn reader(&self, node: &LoadedKeys) -> anyhow::Result<Puller> {
         let tls = self.reader_tls_cert.as_ref().zip(self.reader_tls_key.as_ref());
         let tls = tls.map(|(certificate, key)| TlsIdentity::load(certificate, key)).transpose()?;

@@ -1,7 +1,7 @@
 //! The level to which this node consents, in all its groups.
 //!
-//! That is the highest level, unless `BFT.Ordering.Level` holds the node at a lower one. The command `level --consent`
-//! overrides such a setting for good.
+//! A level is a version of the replicated rules. The node consents to the highest level, unless `BFT.Ordering.Level`
+//! holds the node at a lower one. The command `level --consent` overrides such a setting for good.
 
 use std::sync::{Arc, MutexGuard, PoisonError};
 
@@ -52,7 +52,7 @@ impl Hosting {
         }
     }
 
-    /// The level that a group has, or that this node consents to there.
+    /// The higher of the group's level and the level to which this node consents.
     pub(crate) fn highest_level(&self, group: GroupId) -> Level {
         let in_force = self.find(group).map(|hosted| hosted.group.sessions.validator.level());
         in_force.unwrap_or_default().max(self.level())

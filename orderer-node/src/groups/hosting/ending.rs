@@ -1,5 +1,4 @@
-//! Suspends one group of a running node until it is needed again.
-//! The node's `Life` decides when.
+//! Suspends a group of a running node until it is needed again. The channels' state machine, `Life`, decides when.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -35,14 +34,16 @@ impl Hosting {
         self.ended().keys().copied().collect()
     }
 
-    /// A frontend or a reader of blocks asks for this group, or for its members under any settings.
+    /// Requests the restart of a suspended group, because a frontend or a reader of blocks has asked for it. `group`
+    /// may also be its id under plain settings.
     pub(crate) fn ask_for(&self, group: GroupId) {
         let is_meant =
             |on_call: &&Suspended| [on_call.origin.group.id(), on_call.origin.group.plain_id()].contains(&group);
         self.ended().values().flatten().filter(is_meant).for_each(|on_call| on_call.mesh.knock());
     }
 
-    /// Does this group have envelopes to resubmit? Those of a channel that is not joined only lie on the disk.
+    /// Does this group have envelopes to resubmit? Stored envelopes of a channel that is not joined do not count,
+    /// because nothing sends them.
     pub(crate) fn has_resubmissions(&self, hosted: &HostedGroup, is_joined: impl Fn(&ChannelId) -> bool) -> bool {
         self.is_resubmitting(hosted) || hosted.spool.waiting().keys().any(is_joined)
     }
@@ -52,7 +53,7 @@ impl Hosting {
         self.is_resubmitting(hosted) || hosted.spool.waiting().contains_key(id)
     }
 
-    /// Drops what this group has still to pass on of a chain that is closed. Does file I/O.
+    /// Discards the envelopes that this group has still to resubmit for a chain that was closed. Does file I/O.
     pub(crate) fn drop_backlog(&self, group: GroupId, id: &ChannelId) -> anyhow::Result<()> {
         let found = self.groups().get(&group).map(|running| (running.resubmissions.clone(), running.hosted.clone()));
         let Some((resubmissions, hosted)) = found else { return Ok(()) };
@@ -63,8 +64,8 @@ impl Hosting {
         self.groups().get(&hosted.id()).is_some_and(|running| running.resubmissions.is_in_progress())
     }
 
-    /// Stops the tasks, threads and links of a group, and waits until they have let go of its files. It has nothing
-    /// left to do for the instances up to `settled`.
+    /// Stops the tasks, threads and links of a group, and waits until they have released its files. All envelopes up to
+    /// instance `settled` have been resubmitted. With `is_on_call`, the group restarts when somebody asks for it.
     pub(crate) async fn end(&self, group: GroupId, settled: InstanceId, is_on_call: bool) {
         let Some(Running { hosted, origin, resubmissions, .. }) = self.groups().remove(&group) else { return };
         let (origin, replica_status) = (GroupStart { settled, ..origin }, hosted.group.replica.status.clone());
@@ -88,7 +89,7 @@ impl Hosting {
             Ok(()) => tracing::info!(%group, "an ordering group without channels has ended; its folder stays"),
             Err(_) => tracing::error!(%group, "an ordering group that has ended still holds its files"),
         }
-        // Something may have come at the last moment.
+        // Restart the group if a request or a decision arrived while it was stopping.
         let last = *replica_status.borrow();
         if holds_requests(&last) || last.delivered > settled {
             self.start_again(group).await;
@@ -110,14 +111,14 @@ impl Hosting {
         }
     }
 
-    /// What a group that has ended would be started with.
+    /// The data needed to restart a suspended group. `None` if the group does not restart on demand.
     pub(super) fn on_call(&self, group: GroupId) -> Option<GroupStart> {
-        // Without its folder it would start from an empty state.
+        // Never restart a group whose folder is gone: it would start from an empty state.
         let origin = self.ended().get(&group)?.as_ref()?.origin.clone();
         self.has_worked(group).then_some(origin)
     }
 
-    /// Ends what a start that failed has begun. A group that was on call stays so.
+    /// Cleans up after a group's failed start. A suspended group can still be restarted on demand.
     pub(super) async fn undo_start(&self, group: GroupId, PartialStart { mesh, new_folders }: PartialStart) {
         if let Some(mesh) = mesh {
             mesh.close();
@@ -126,7 +127,8 @@ impl Hosting {
                 _ => self.common.mesh_door.close(group),
             }
             drop(mesh);
-            // The lock may also be another process's, which is why the start failed.
+            // Delete nothing if the folder stays locked. The lock may be another process's, which would be why the
+            // start failed.
             if tokio::time::timeout(UNDO_TIMEOUT, self.unlocked(group)).await.is_err() {
                 return;
             }
@@ -142,7 +144,7 @@ impl Hosting {
             ..Joining::without_channels(origin.config.clone(), origin.group.clone(), origin.membership.clone())
         };
         match self.start(origin, None).await {
-            // The channels of an earlier failure still have to be taken in.
+            // Keep the record of an earlier failed start if it lists former channels that still have to be attached.
             Ok(_) => self.unstarted().retain(|id, it| *id != group || !it.joining.former.is_empty()),
             Err(error) => self.note_failed_wake(joining, describe(&error)),
         }
@@ -162,10 +164,12 @@ impl Hosting {
     }
 }
 
-/// Longer than a request waits for its configuration, or a resubmission for its new group.
+/// How long a stopped group may take to release its files. This is longer than a request waits for its configuration,
+/// or a resubmission for its new group.
 const END_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The tasks of a group that never ran have nothing to finish.
+/// How long a group may take to release its files after a failed start. It is short, because the group's tasks have
+/// nothing to finish.
 const UNDO_TIMEOUT: Duration = Duration::from_secs(3);
 
 const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(10);

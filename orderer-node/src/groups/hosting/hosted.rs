@@ -32,29 +32,32 @@ pub struct HostedGroup {
     pub mesh: MeshHandle,
     /// The group's tasks.
     pub group: GroupHandle,
-    /// The frontend of our own clients.
+    /// The group's embedded frontend, which submits the envelopes of this node's clients and resubmits backlogs.
     pub frontend: Option<EmbeddedFrontend>,
     /// Envelopes of moved channels that their new groups do not accept yet.
     pub(crate) spool: Arc<resubmission::Spool>,
     pub(crate) own_requests: OwnRequests,
     pub(crate) trials: Trials,
     pub(crate) read_ahead: ReadAhead,
-    /// The channels that its executor has been given, and has not been told to leave.
+    /// The channels that the group's executor has been given, and has not been told to leave.
     pub(super) given: Mutex<BTreeSet<ChannelId>>,
-    /// The channels that have left it without this node, and whose other members have shown that they go on alone.
+    /// The channels that have moved on without this node, and whose remaining members have shown that they no longer
+    /// need it.
     pub(crate) released: Mutex<BTreeSet<ChannelId>>,
 }
 
-/// The configurations that a group is being tried for. Its members are reached as these say too. Clones share them.
+/// The proposed configurations for which a group is being tried out before a move. Its members are also dialled at the
+/// addresses and keys in these. Clones share the list.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Trials(Arc<Mutex<Vec<Weak<Trial>>>>);
 
-/// One trial. A reader that holds only the configuration does not prolong the trial.
+/// Keeps one trial of a proposed configuration registered. It is a separate type, so that holding only the
+/// configuration does not prolong the trial.
 #[derive(Debug)]
 pub(crate) struct Trial(Arc<ChannelConfig>);
 
 impl Trials {
-    /// The trial lasts until the result is dropped.
+    /// Registers a proposed configuration as under trial, until the result is dropped.
     pub(crate) fn begin(&self, next: ChannelConfig) -> Arc<Trial> {
         let trial = Arc::new(Trial(Arc::new(next)));
         self.0.lock().unwrap_or_else(PoisonError::into_inner).push(Arc::downgrade(&trial));
@@ -93,7 +96,7 @@ impl HostedGroup {
         self.group.sessions.view.is_quorum(self.reached())
     }
 
-    /// What is heard of each member.
+    /// For each member, its latest report about itself, or that it is not linked.
     pub(crate) fn presences(&self) -> Vec<(ReplicaId, Presence)> {
         let (host, links) = (&self.group.sessions, self.mesh.counters());
         let reports = host.keyring.reports();
@@ -105,7 +108,8 @@ impl HostedGroup {
         host.view.replicas().map(|member| (member, presence(member))).collect()
     }
 
-    /// Sees to it that this node's vote to close the chain of this name stands, or does not.
+    /// Casts or withdraws this node's vote to close the chain that the group has under this channel name, unless the
+    /// vote already stands as `closes` says.
     pub(crate) fn vote_on_closing(&self, id: &ChannelId, closes: bool) {
         let rules = self.group.sessions.validator.rules();
         if rules.level() >= Level::GUARDED && rules.closings().voters(id).contains(self.me) != closes {
@@ -113,7 +117,8 @@ impl HostedGroup {
         }
     }
 
-    /// Lets a quiescent group stop warning of members that are gone, such as one that has a new key now.
+    /// Tells the links and the frontend whether the group has no channels left. Such a group does not warn of members
+    /// that are gone, such as one that has a new key.
     pub(crate) fn update_quiescence(&self) {
         let is_quiescent = self.is_resting();
         self.mesh.set_quiescent(is_quiescent);
@@ -130,8 +135,8 @@ impl HostedGroup {
         joined.await.unwrap_or(Err(Fault::Ended("effects")))
     }
 
-    /// A group whose tasks have ended touches nothing any more. One that never had the channel is not asked, because its
-    /// executor may be waiting for a token or a disk.
+    /// Takes a channel from the group's executor, and waits until that is done or the group's tasks have ended. A group
+    /// that never had the channel is not asked, because its executor may be waiting for an HSM token or a disk.
     pub(super) async fn leave(&self, id: &ChannelId) {
         if !self.given().contains(id) {
             return;
@@ -148,8 +153,8 @@ impl HostedGroup {
     }
 }
 
-/// Does the replica have requests to order? The empty requests of a member that waits for its readmission in vain
-/// do not count.
+/// Does the replica have requests to order? The empty requests that a non-voting member sends while it waits for
+/// readmission do not count.
 pub(crate) fn holds_requests(status: &ReplicaStatus) -> bool {
     !status.is_silent && mod_smart::request::have_content(status.pending_requests, status.pending_bytes)
 }

@@ -20,9 +20,9 @@ use crate::fault::Faults;
 /// What every group of this process works with.
 #[derive(Debug)]
 pub struct HostingSetup {
-    /// Signs blocks.
+    /// The identity that signs this node's blocks.
     pub identity: Arc<SigningIdentity>,
-    /// Shown to other nodes when this one connects to them.
+    /// The TLS identity that this node presents when it connects to other nodes.
     pub mesh_identity: TlsIdentity,
     /// Overrides of the addresses that the channels' configurations give for nodes.
     pub addresses: BTreeMap<String, String>,
@@ -32,7 +32,7 @@ pub struct HostingSetup {
     pub journal_dir: Option<PathBuf>,
     /// Whether journals wait for the disk.
     pub durability: Durability,
-    /// How far frontends are relied on.
+    /// Whether this node verifies clients' signatures itself, or trusts the frontends to have done so.
     pub verification: Verification,
     /// Whether frontends with expired certificates may read.
     pub authentication: Authentication,
@@ -40,17 +40,17 @@ pub struct HostingSetup {
     pub limits: Limits,
     /// The shared settings for channels that name none.
     pub settings: GroupSettings,
-    /// Verifies clients' requests.
+    /// The thread pool that verifies clients' requests.
     pub verify: WorkPool,
-    /// Verifies the other members' messages.
+    /// The thread pool that verifies the other members' messages.
     pub hear: WorkPool,
-    /// Signs blocks.
+    /// The thread pool that signs blocks.
     pub sign: WorkPool,
-    /// Where links of other replicas come in.
+    /// Accepts the links of other nodes, and passes each to its group.
     pub mesh_door: MeshAcceptor,
     /// Where the envelopes of clients are sent; none if this node serves no clients.
     pub router: Option<Arc<Router>>,
-    /// Where faults go.
+    /// Receives the faults that a group's tasks cannot handle.
     pub faults: Faults,
 }
 

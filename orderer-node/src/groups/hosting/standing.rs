@@ -1,4 +1,5 @@
-//! What this node has of a group, and the notes that outlive the group's folder.
+//! Tells whether a group has made decisions and whether this node can vote in it, and records that in notes that
+//! outlive the group's folder.
 
 use anyhow::anyhow;
 use channel_life::notes::Note;
@@ -12,7 +13,8 @@ use crate::error_text::describe;
 use crate::tasks::spawn_blocking;
 
 impl Hosting {
-    /// Looks at the folder of a group that does not run.
+    /// This node's state in a group, as other members ask for it. For a group that does not run, it is read from the
+    /// group's folder.
     ///
     /// # Errors
     /// A folder cannot be read. That is no lost journal: the text names the cause and the remedy.
@@ -34,14 +36,16 @@ impl Hosting {
         })
     }
 
-    /// A journal that an earlier release has left may still be in the group's own folder.
+    /// Would this node vote if the group were started, because it has decided here and has its journal? A journal of an
+    /// earlier release may still be in the group's own folder.
     fn would_vote(&self, group: GroupId) -> anyhow::Result<bool> {
         let (dir, journal) = self.folders(group);
         Ok(stored_settings::has_decided(self.dir(), group)?
             && (exists_in(&journal)? || exists_in(&dir.join("journal"))?))
     }
 
-    /// Is it noted, since the group's start, that the group has decided and that this node votes there?
+    /// Has it been recorded, since the group started, that the group has made a decision and that this node votes in
+    /// it?
     pub(crate) fn is_noted(&self, group: GroupId) -> bool {
         self.groups().get(&group).is_some_and(|running| running.is_noted)
     }

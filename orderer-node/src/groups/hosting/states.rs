@@ -18,7 +18,7 @@ use super::hosted::Trials;
 use crate::data_folder::join_block::Membership;
 use crate::execution::joined::{JoinedChannel, JoinedChannels};
 
-/// Channels that come to a group.
+/// A request to attach channels to a group, which is started if necessary.
 #[derive(Clone, Debug)]
 pub(crate) struct Joining {
     /// The configuration of one of the channels.
@@ -46,7 +46,7 @@ impl Joining {
         self.left_by.extend(other.left_by);
     }
 
-    /// Starts the group without attaching a channel.
+    /// A request that only starts the group, without attaching a channel.
     pub(crate) const fn without_channels(config: ChannelConfig, group: OrderingGroup, membership: Membership) -> Self {
         Self {
             config,
@@ -69,10 +69,11 @@ pub(super) struct GroupStart {
     pub(super) group: OrderingGroup,
     pub(super) membership: Membership,
     pub(super) channels: JoinedChannels,
-    /// Only this directory remembers the last addresses and TLS keys of members whose channels have moved.
+    /// The members' addresses and TLS keys. It is kept across restarts of the group, because nothing else remembers
+    /// them once the channels have moved.
     pub(super) directory: Arc<Directory>,
     pub(super) trials: Trials,
-    /// The envelopes up to this instance have been resubmitted.
+    /// The last instance whose left-over envelopes have been resubmitted to their channels' new groups.
     pub(super) settled: InstanceId,
 }
 
@@ -80,7 +81,7 @@ pub(super) struct GroupStart {
 #[derive(Debug)]
 pub(super) struct Suspended {
     pub(super) origin: GroupStart,
-    /// The closed mesh, which still recognises the members when they dial.
+    /// The group's closed set of links. It still recognises members that dial, so that they can wake the group.
     pub(super) mesh: MeshHandle,
     pub(super) since: Instant,
     /// Was the restart delay over at the last check? If not, a request to wake may date from within the delay.
@@ -96,9 +97,10 @@ pub(super) struct PartialStart {
 }
 
 impl PartialStart {
-    /// Before the start of the group with this folder and this journal.
+    /// Notes which of a group's folder and journal folder do not exist yet. Call this before starting the group.
     pub(super) fn before(dir: PathBuf, journal: PathBuf) -> Self {
-        // The journal must be gone for good before the group's folder goes: no node starts with journals and no groups.
+        // List the journal first, so that it is deleted before the group's folder. A node refuses to start with
+        // journals but no groups.
         let mut new_folders = vec![journal, dir];
         new_folders.retain(|folder| folder.try_exists().is_ok_and(|exists| !exists));
         Self { mesh: None, new_folders }

@@ -1,4 +1,5 @@
-//! Former groups that cannot be started. They are shown and tried again, and keep no other group from working.
+//! Former groups that cannot be started. They appear in the status and are retried, and do not keep other groups from
+//! working.
 
 use std::collections::BTreeMap;
 use std::sync::{MutexGuard, PoisonError};
@@ -14,7 +15,8 @@ use crate::error_text::describe;
 use crate::tasks::aside;
 
 impl Hosting {
-    /// Takes in channels that have left a group, and keeps them for another attempt if it does not start.
+    /// Attaches channels to a group that they have left. If the group does not start, they are remembered for the next
+    /// attempt.
     pub(crate) async fn attach_former(&self, mut joining: Joining) -> anyhow::Result<()> {
         let group = joining.group.id();
         if let Some(mut before) = self.unstarted().get(&group).map(|it| it.joining.clone()) {
@@ -41,7 +43,7 @@ impl Hosting {
     async fn retry_start(&self, joining: Joining) {
         let group = joining.group.id();
         if !self.has_worked(group) {
-            // The group would start from an empty state.
+            // Without its folder the group would start from an empty state, so do not start it.
             self.note_unstarted(joining, "its folder is gone: put it back, or restart the node".to_owned());
         } else if joining.former.is_empty() && self.find(group).is_none() && self.on_call(group).is_some() {
             self.start_again(group).await;
@@ -98,5 +100,6 @@ impl Hosting {
     }
 }
 
-/// An attempt may replay a journal, and no channel is joined or moved meanwhile.
+/// The pause between attempts to start a former group. It is long, because an attempt may replay a journal, and no
+/// channel is joined or moved meanwhile.
 const RETRY_AFTER: Duration = Duration::from_secs(30);

@@ -1,4 +1,5 @@
-//! Keeps the digests that a trial has read for the move that follows, so that clients need not wait for the reading.
+//! Keeps the envelope digests that were read during the trial of a new group, so that the move which follows does not
+//! pause clients to read them.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -10,17 +11,17 @@ use tokio::sync::OwnedRwLockReadGuard;
 use super::recent::{Pruned, Recent};
 use crate::tasks::spawn_blocking;
 
-/// What was read ahead for each channel that one group was tried for. Each takes at most 2 MiB, until the channel moves
-/// or the group ends.
+/// For each channel that may move to this group, the digests of its recent envelopes. Each takes at most 2 MiB, until
+/// the channel moves or the group ends.
 #[derive(Debug, Default)]
 pub(crate) struct ReadAhead(Mutex<BTreeMap<ChannelId, Slot>>);
 
-/// Locked while the ledger is read.
+/// One channel's digests. The lock is held while they are read from the ledger.
 type Slot = Arc<tokio::sync::Mutex<Option<Recent>>>;
 
 impl ReadAhead {
-    /// Reads what the opening vote needs in a group of `members`. Once begun, the reading goes on without its caller,
-    /// and `folder` keeps the ledger's folder in place.
+    /// Reads the digests that the vote to open the channel needs, in a group of `members` nodes. Once begun, the
+    /// reading goes on without its caller, and the lock `folder` keeps the ledger from being deleted.
     ///
     /// # Errors
     /// The vote would fail too, as for a damaged block.
@@ -38,18 +39,20 @@ impl ReadAhead {
             drop((ledger, folder));
             outcome
         };
-        // A member that began with a pruned ledger casts no vote.
+        // Pruned blocks are no error: a member that began with a pruned ledger casts no vote to open the channel.
         spawn_blocking(reading).await?.or_else(|error| if error.is::<Pruned>() { Ok(()) } else { Err(error) })
     }
 
-    /// Waits for a reading that has begun, which is quicker than another one.
+    /// Takes the digests that were read ahead for a channel. Waits for a reading in progress, which is quicker than
+    /// starting another.
     pub(crate) async fn take(&self, id: &ChannelId) -> Option<Recent> {
         let slot = self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(id)?;
         slot.lock().await.take()
     }
 }
 
-/// Reads up to the tip, and then what was ordered meanwhile, for as long as that halves.
+/// Reads the digests up to the ledger's tip, and then those ordered meanwhile, for as long as each round has at most
+/// half the blocks of the one before.
 fn catch_up(ledger: &Ledger, members: usize, known: &mut Option<Recent>) -> anyhow::Result<()> {
     let mut blocks_before = u64::MAX;
     while let Some(tip) = ledger.tip() {

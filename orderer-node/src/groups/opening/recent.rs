@@ -13,13 +13,13 @@ use prost::Message as _;
 use replica_host::disk::private;
 use sha2::{Digest as _, Sha256};
 
-/// The digests up to a block.
+/// The digests of the last envelopes of a chain, up to a certain block.
 #[derive(Debug)]
 pub(crate) struct Recent {
-    /// The hash of that block's header, which covers all envelopes before it.
+    /// The header hash of the last block whose envelopes are included. It identifies the whole chain up to there.
     header_hash: [u8; 32],
     newest_first: Vec<EnvelopeDigest>,
-    /// How many blocks were hashed for this list, apart from the blocks that were known.
+    /// How many blocks had to be read for this list. Blocks whose digests were already known do not count.
     pub(super) blocks_read: u64,
 }
 
@@ -33,7 +33,7 @@ impl Recent {
         let (mut newest_first, mut blocks_read) = (Vec::new(), 0);
         for number in (1..=tip.number).rev() {
             anyhow::ensure!(!ledger.is_pruned(number), Pruned(number));
-            // A lone member's vote need match no other, and nobody would give it a damaged block back.
+            // In a group of one, skip a damaged block: the vote need match no other, and nobody could supply the block.
             if members == 1 && ledger.read_if_intact(number)?.is_none() {
                 continue;
             }
@@ -54,7 +54,8 @@ impl Recent {
         Ok(Self { header_hash: tip.header_hash, newest_first, blocks_read })
     }
 
-    /// Oldest first, and each once: a chain of other orderers may hold an envelope twice.
+    /// The digests, oldest first and without duplicates. A chain that Fabric's orderers wrote may hold an envelope
+    /// twice.
     pub(super) fn ordered(self) -> Vec<EnvelopeDigest> {
         let mut ordered = OrderedDigests::default();
         for digest in self.newest_first.into_iter().rev() {
@@ -63,7 +64,7 @@ impl Recent {
         ordered.iter().copied().collect()
     }
 
-    /// None if the file is missing or damaged.
+    /// Reads the digests that [`Self::save`] wrote. `None` if the file is missing or damaged.
     pub(crate) fn load(file: &Path) -> Option<Self> {
         let bytes = std::fs::read(file).ok()?;
         let (checksum, content) = bytes.split_first_chunk::<32>()?;
@@ -75,7 +76,7 @@ impl Recent {
         })
     }
 
-    /// The file holds a checksum, the header hash, and the digests.
+    /// Writes a checksum, the header hash and the digests to a file.
     pub(crate) fn save(&self, file: &Path) -> anyhow::Result<()> {
         let content = [&self.header_hash[..], self.newest_first.as_flattened()].concat();
         let written = private::write(file, [&Sha256::digest(&content)[..], &content].concat());

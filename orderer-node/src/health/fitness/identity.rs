@@ -7,7 +7,7 @@ use fabric_channel::allowlist::{self, Flaw};
 use fabric_channel::{ChannelConfig, Identity, IdentityError, InvalidIdentity};
 use frontend_shim::identity::signing::SigningIdentity;
 
-/// What the identity is needed for.
+/// What this node needs its signing identity for in a channel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Duty {
     /// Signing blocks, and the results of config updates.
@@ -23,16 +23,16 @@ pub(super) enum Duty {
 pub(super) struct Rejection {
     msp_id: String,
     cause: Cause,
-    /// Does the flaw spoil the blocks of this node? On type BFT their signatures name the identity that the
-    /// configuration holds, and nobody checks their expiry.
+    /// Does the flaw invalidate this node's block signatures? Never on type BFT, where signatures refer to the identity
+    /// in the configuration, and nobody checks their expiry.
     pub(super) spoils_blocks: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Cause {
-    /// The certificate belongs to the MSP of this name.
+    /// The node's certificate belongs to the MSP of this name, and not to the configured one.
     OtherMsp(String),
-    /// Neither the name nor the certificate is known. With the MSPs of the orderer organisations.
+    /// The channel knows neither the node's MSP ID nor its certificate. Holds the MSP IDs of the orderer organisations.
     UnknownMsp(Vec<String>),
     /// No MSP knows the certificate's authority.
     Unreadable(IdentityError),
@@ -59,7 +59,8 @@ pub(super) fn rejection(ours: &SigningIdentity, config: &ChannelConfig, duty: Du
             let cause = flaw(&identity, config, duty, signs_as_itself).or_else(|| unlisted().map(Cause::Unlisted))?;
             let works = match &cause {
                 Cause::Unlisted(flaw) => !flaw.stops_peers(),
-                // A policy may leave the signing to the others on purpose.
+                // With several consenters this is harmless: BlockValidation may leave the signing to the others on
+                // purpose.
                 Cause::NoSigner => config.consenters().len() > 1,
                 _ => cause.is_of_valid_identity(),
             };

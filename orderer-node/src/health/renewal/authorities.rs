@@ -1,22 +1,23 @@
-//! When the TLS authorities of a channel cease to vouch for a certificate.
+//! Computes until when a channel's TLS authorities vouch for a certificate.
 //!
 //! Nodes pin each other's keys, so they go on when an authority has expired, while every peer refuses them.
 
 use fabric_channel::{Certificate, ChannelConfig};
 
-/// When the shown certificate ends, judged by the authorities of the orderer organisations and the intermediates shown
-/// with it. None if those authorities have not issued it.
+/// The earliest expiry among the issuers of the `shown` certificate, which are taken from the orderer organisations and
+/// from the intermediates shown with it. `None` if none of them has issued it.
 pub(super) fn end_in(config: &ChannelConfig, shown: &[Certificate]) -> Option<i64> {
     end_of_chain(shown.first()?, &[authorities_of(config), intermediates_of(shown)].concat())
 }
 
-/// When peers begin to refuse it. They trust the channel's intermediates as they do its roots, so that can be later.
+/// When peers begin to refuse the `shown` certificate because an authority has expired. They trust the channel's
+/// intermediates like its roots, so this can be later than the root's expiry.
 pub(super) fn refused_from(config: &ChannelConfig, shown: &[Certificate]) -> Option<i64> {
     end_of_trust(shown, &authorities_of(config))
 }
 
-/// The certificate of a file, and then its issuers in that file, which a channel may lack. A root in it proves nothing,
-/// nor does a leftover.
+/// The first certificate of a file, and then its issuers in that file, which a channel may lack. Roots and unrelated
+/// certificates in the file are left out, because they prove nothing.
 pub(super) fn path_in(file: &[Certificate]) -> impl Iterator<Item = &Certificate> {
     let intermediates = intermediates_of(file);
     let issuer =
@@ -29,7 +30,8 @@ fn authorities_of(config: &ChannelConfig) -> Vec<&Certificate> {
     organisations.flat_map(|msp| msp.tls_roots().iter().chain(msp.tls_intermediates())).collect()
 }
 
-/// A root that is shown proves nothing.
+/// The intermediate authorities in a presented chain. Self-signed certificates are left out, because presenting a root
+/// proves nothing.
 fn intermediates_of(shown: &[Certificate]) -> Vec<&Certificate> {
     shown.iter().skip(1).filter(|it| it.issuer_der() != it.subject_der()).collect()
 }
@@ -38,7 +40,7 @@ fn end_of_chain(leaf: &Certificate, authorities: &[&Certificate]) -> Option<i64>
     issuers(leaf, authorities).map(Certificate::not_after_unix_s).min()
 }
 
-/// The longest-lasting of the paths that leave the shown chain for a trusted authority.
+/// Until when some path from the `shown` certificate to a `trusted` authority has no expired issuer.
 fn end_of_trust(shown: &[Certificate], trusted: &[&Certificate]) -> Option<i64> {
     let (leaf, intermediates) = (shown.first()?, intermediates_of(shown));
     let by_trusted = |child| Some(issuers(child, trusted).next()?.not_after_unix_s());
@@ -56,11 +58,12 @@ fn issuers<'a>(leaf: &Certificate, authorities: &[&'a Certificate]) -> impl Iter
     let issuer = |child: &Certificate| {
         let has_key = |it: &Certificate| child.authority_key_id().zip(it.subject_key_id()).is_none_or(|(a, b)| a == b);
         let named = || authorities.iter().filter(|it| it.subject_der() == child.issuer_der());
-        // Another tool gives the same key another identifier.
+        // Match authorities by public key too, because a certificate reissued with another tool may give the same key
+        // another identifier.
         let candidates = named().filter(|it| named().any(|other| has_key(other) && other.spki_der() == it.spki_der()));
         candidates.max_by_key(|it| it.not_after_unix_s()).copied()
     };
-    // A root is its own issuer.
+    // Bound the length of the chain, because a root is its own issuer.
     std::iter::successors(issuer(leaf), move |child| issuer(child)).take(authorities.len())
 }
 

@@ -1,6 +1,7 @@
 //! Why clients, peers and nodes refuse a TLS certificate that is in use.
 //!
-//! A renewal holds such a certificate back, but a start takes it. Other nodes do not notice, because they pin its key.
+//! A running node does not switch to such a certificate, but a starting node uses whatever its files hold. Other nodes
+//! do not notice, because they pin its key.
 
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -74,14 +75,15 @@ impl Renewals {
         })
     }
 
-    /// Does `is_so` hold for the certificates of all listeners? False at a node, and
-    /// at a frontend with a Unix socket or a plain port for clients.
+    /// Does `is_so` hold for the certificate chains of all listeners of a standalone frontend? False at a node, and at
+    /// a frontend with a Unix socket or a plain port for clients.
     fn are_all_listeners(&self, is_so: impl Fn(&[Certificate]) -> bool) -> bool {
         let shown = self.shown_on_tcp.get().filter(|shown| !shown.is_empty());
         shown.is_some_and(|shown| shown.iter().all(|identity| is_so(&file_of(identity))))
     }
 
-    /// Beside a cluster port, a proxy may show peers another certificate than this node's.
+    /// Do peers and other nodes connect to the same listener? If the cluster has its own port, a proxy may show peers
+    /// another certificate than this node's.
     pub(crate) fn has_one_listener(&self) -> bool {
         matches!(self.shown_to_peers.get(), Some((Audience::Everybody, _)))
     }
@@ -93,7 +95,8 @@ impl Renewals {
         if !has_authority(config, &file) {
             return Some(format!("{NO_AUTHORITY}: {CORRECT}, or add that authority to the channel"));
         }
-        // Where the named one lacks the address too, peers know this node by another name.
+        // If the certificate in the channel's configuration is not valid for this address either, peers must know this
+        // node by another name, so nothing is reported.
         let has_lost_name =
             self.has_one_listener() && is_valid_for(&us.server_tls_cert, &address) && !is_valid_for(shown, &address);
         has_lost_name
@@ -110,15 +113,17 @@ impl Renewals {
         })
     }
 
-    /// The part of [`Self::distrust_of_peers`] that this node's files are to blame for. Where the certificate that the
-    /// channel names has no authority either, an update has taken that, or peers have one of their own.
+    /// Like [`Self::distrust_of_peers`], but only if this node's own files are at fault. If the certificate in the
+    /// channel's configuration lacks an authority too, an update has removed that authority, or peers trust one of
+    /// their own.
     pub(crate) fn distrust_of_files(&self, config: &ChannelConfig, us: &Consenter) -> Option<String> {
         let why = self.distrust_of_peers(config, us)?;
         let named = std::slice::from_ref(&us.server_tls_cert);
         (has_authority(config, named) || has_authority(config, &self.chain_for_peers())).then_some(why)
     }
 
-    /// What peers see, if they dial this consenter's address, or beside a cluster port an endpoint on its host.
+    /// The TLS chain that peers see at this node, if the channel has an endpoint that leads here: the consenter's
+    /// address or, with a separate cluster port, any endpoint on its host.
     fn chain_at_endpoint(&self, config: &ChannelConfig, us: &Consenter) -> Option<Vec<Certificate>> {
         let address = us.address();
         let is_ours = |endpoint: &str| match self.has_one_listener() {

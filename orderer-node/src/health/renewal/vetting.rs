@@ -1,4 +1,4 @@
-//! Whether a renewed certificate does all that the one in use does.
+//! Checks that a renewed certificate works wherever the one in use does, before the process switches to it.
 
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -28,8 +28,8 @@ struct Joined {
 }
 
 impl Renewals {
-    /// The error says why the new certificate has to wait, and for what. `new_file` has a TLS certificate with what
-    /// follows it.
+    /// Checks that switching from `old` to `new` cuts this process off from no channel. The error says why the switch
+    /// has to wait, and for what. `new_file` is the whole chain in the file of a TLS certificate.
     pub(super) fn vet(
         &self,
         credential: &Credential,
@@ -49,7 +49,8 @@ impl Renewals {
             );
         }
         credential.audience().map_or(Ok(()), |audience| check_usage(change, audience))?;
-        // A node admits a frontend by the certificate with which that began.
+        // A frontend cannot change its TLS client certificate while it runs, because nodes admit it by the certificate
+        // with which it started.
         let is_frontend = !self.keys.may_vote || !self.hosting.relays.list().is_empty();
         if credential.audience() == Some(Audience::Dialled) && is_frontend {
             return Err("a frontend, or a node that serves a followed channel, shows it to nodes only after a restart"
@@ -77,7 +78,8 @@ impl Renewals {
             };
             checked.map_err(|why| format!("channel {}: {why}", config.channel_id()))
         })?;
-        // A channel that is neither ordered nor followed yet may be of type etcdraft.
+        // Hold a new TLS key back while a channel is neither ordered nor followed. It may be of type etcdraft, which
+        // identifies this node by that key.
         let is_unsettled = |entry: &Entry| !matches!(entry, Entry::Consenter { .. } | Entry::Follower { .. });
         let is_for_links =
             matches!(credential.audience(), Some(Audience::Everybody | Audience::Members | Audience::Dialled));
@@ -100,7 +102,7 @@ impl Renewals {
                 _ => {}
             }
         }
-        // The newest configuration may have to be read from the ledger.
+        // Get these configurations after releasing the channel table, because they may have to be read from the ledger.
         all.extend(ordered.iter().map(|it| Joined { config: it.newest_config(), is_ordered: true }));
         all
     }
@@ -142,11 +144,13 @@ fn check_usage(Change { old, new }: Change<'_>, audience: Audience) -> Result<()
     Ok(())
 }
 
-/// Refuses a new certificate whose authority the organisation of the old one lacks. Each comes with the rest of its file.
+/// Refuses a new TLS certificate unless an organisation that vouches for the old one vouches for it too. `old` and
+/// `new` are the whole chains in their files.
 fn check_authority(old: &[Certificate], new: &[Certificate], config: &ChannelConfig) -> Result<(), String> {
     let (Some(old_leaf), Some(new_leaf)) = (old.first(), new.first()) else { return Ok(()) };
     let organisations = || config.msps().iter().filter(|msp| config.is_orderer_msp(msp.id()));
-    // Config updates and the admission of frontends see no intermediate of a file, so none may become necessary.
+    // If the old certificate needed no intermediate from its file, the new one must not either: config updates and the
+    // admission of frontends do not see those intermediates.
     let length = if organisations().any(|msp| msp.has_issued_tls(old_leaf)) { 1 } else { usize::MAX };
     // Peers trust an endpoint by the authorities of its own organisation.
     let owners: Vec<_> =
@@ -160,7 +164,8 @@ fn check_authority(old: &[Certificate], new: &[Certificate], config: &ChannelCon
     }
 }
 
-/// Peers and followers verify the host that the configuration names.
+/// Refuses a new TLS certificate that lacks a host name of the channel for which the old one is valid. Peers and
+/// followers verify the host that the configuration names.
 fn check_names(Change { old, new }: Change<'_>, config: &ChannelConfig) -> Result<(), String> {
     let mut addresses = config.endpoints().map(str::to_owned).chain(config.consenters().iter().map(Consenter::address));
     let lost = addresses.find(|address| is_valid_for(old, address) && !is_valid_for(new, address));
@@ -178,7 +183,8 @@ pub(super) fn is_valid_for(certificate: &Certificate, address: &str) -> bool {
     parsed.is_some_and(|(certificate, name)| verify_server_name(&certificate, &name).is_ok())
 }
 
-/// Groups that run keep the key with which they began, and fall back on the delegate of the enrolment key.
+/// Refuses a new TLS key unless the channel's links survive the switch without a restart. Running groups keep the key
+/// with which they began, and can use another only if the enrolment key vouches for it.
 fn check_new_key(config: &ChannelConfig, is_ordered: bool, is_delegated: bool) -> Result<(), String> {
     let why = if config.consenters().iter().any(|consenter| consenter.identity.is_none()) {
         "type etcdraft knows a consenter by that key, so name it in a config update first".to_owned()

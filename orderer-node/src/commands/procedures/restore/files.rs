@@ -24,20 +24,20 @@ use crate::data_folder::owned::check_not_owned;
 use crate::data_folder::store::{JOINED, JoinStore};
 use crate::data_folder::{journal_folder, sync_dir};
 
-/// A folder with `joined`, and maybe `ledger`.
+/// A backup of a data folder: it has the subfolder `joined`, and maybe `ledger`.
 pub(super) struct Backup {
     dir: PathBuf,
     pub(super) joins: Vec<JoinBlock>,
 }
 
-/// The folders with what a node has voted for.
+/// The folders of a node's groups and journals, which record its votes.
 pub(super) struct Groups(Vec<PathBuf>);
 
 impl Backup {
     pub(super) fn open(dir: &Path, data_dir: &Path) -> anyhow::Result<Self> {
         check_not_owned(dir, data_dir).context("move the backup elsewhere")?;
         let backup = Self::of_stopped_node(dir)?;
-        // After another migration, an export is a data folder like any other.
+        // Refuse an export only if it has no join blocks. After another migration it is a data folder like any other.
         ensure!(
             !backup.joins.is_empty() || !is_export(dir),
             "{} is an export for Fabric's orderer, and no backup: name a copy of `joined` and `ledger`, or leave out --from \
@@ -76,7 +76,7 @@ impl Backup {
         Ok(Self { dir: dir.to_owned(), joins })
     }
 
-    /// Neither the join blocks nor the ledgers of these channels are copied.
+    /// Leaves these channels out of the restore: neither their join blocks nor their ledgers are copied.
     pub(super) fn without(mut self, channels: &[ChannelId]) -> Self {
         self.joins.retain(|join| !channels.contains(join.config.channel_id()));
         self
@@ -104,7 +104,8 @@ impl Backup {
         read().filter(|it| it.sequence() > join.config.sequence()).unwrap_or_else(|| join.config.clone())
     }
 
-    /// A channel counts as joined once its block is there, so those come last.
+    /// Copies the backup's ledgers, notes and join blocks into the data folder. The join blocks come last, because a
+    /// channel counts as joined once its block is there.
     pub(super) fn copy_to(&self, data_dir: &Path, store: &JoinStore) -> anyhow::Result<()> {
         if self.is_at(data_dir) {
             return Ok(());
@@ -139,7 +140,8 @@ impl Backup {
 }
 
 impl Groups {
-    /// Journals come first: a group without its journal counts as lost, whereas a journal alone would be run.
+    /// Lists the node's journal and group folders in the order in which they are set aside. Journals come first: after
+    /// an interruption, a group without its journal counts as lost, whereas a journal alone would be run.
     pub(super) fn of(config: &Config) -> anyhow::Result<Self> {
         journal_folder::check_not_elsewhere(&config.data_dir, config.journal_dir.as_deref())?;
         let places = config.journal_dir.iter().cloned().chain([config.data_dir.join("groups")]);
@@ -195,7 +197,7 @@ fn files(dir: &Path) -> anyhow::Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-/// The copy is durable, and can be written even if the backup cannot.
+/// Copies a file into `dir` and syncs it. The copy is writable even if the original is not.
 fn copy_into(file: &Path, dir: &Path) -> anyhow::Result<PathBuf> {
     let to = dir.join(file.file_name().unwrap_or_default());
     let copy = || {
