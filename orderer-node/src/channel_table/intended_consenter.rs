@@ -34,11 +34,11 @@ pub(crate) struct IntendedConsenter {
     /// arrives at this node itself.
     probe: GroupId,
     /// Whether the probe that was sent to the consenter's address arrived at this node or at another one.
-    holder: OnceLock<Holder>,
+    probe_receiver: OnceLock<ProbeReceiver>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
-enum Holder {
+enum ProbeReceiver {
     ThisNode,
     Another,
 }
@@ -55,7 +55,7 @@ impl IntendedConsenter {
     fn of(consenter: &Consenter, is_key_named: bool) -> Option<Self> {
         let mut probe = GroupId([0; 32]);
         aws_lc_rs::rand::fill(&mut probe.0).ok()?;
-        Some(Self { consenter: consenter.clone(), is_key_named, probe, holder: OnceLock::new() })
+        Some(Self { consenter: consenter.clone(), is_key_named, probe, probe_receiver: OnceLock::new() })
     }
 
     /// Is the match more than a guess? It is on type etcdraft, where the TLS key identifies a consenter, so that no
@@ -66,7 +66,7 @@ impl IntendedConsenter {
 
     /// Has no other node turned out to be that consenter?
     pub(crate) fn may_be_this_node(&self) -> bool {
-        self.holder.get() != Some(&Holder::Another)
+        self.probe_receiver.get() != Some(&ProbeReceiver::Another)
     }
 
     pub(crate) fn address(&self) -> String {
@@ -75,7 +75,7 @@ impl IntendedConsenter {
 
     pub(crate) fn on_inquiry(&self, inquiry: &Inquiry) {
         if inquiry.group == self.probe {
-            self.holder.get_or_init(|| Holder::ThisNode);
+            self.probe_receiver.get_or_init(|| ProbeReceiver::ThisNode);
         }
     }
 }
@@ -142,7 +142,7 @@ impl TlsKeys {
             for ((consenter, address), answer) in consenters.into_iter().zip(answers) {
                 match answer {
                     Ok(_) => return IntendedConsenter::of(consenter, false),
-                    Err(error) if is_silence(&error) => silent.push((consenter, address)),
+                    Err(error) if is_unanswered(&error) => silent.push((consenter, address)),
                     Err(_) => {}
                 }
             }
@@ -156,16 +156,16 @@ impl TlsKeys {
 
     /// Finds out whether the intended consenter's address leads to this node, by sending the probe there until some
     /// node answers.
-    pub(crate) async fn find_holder(&self, intended: &IntendedConsenter, address: &str, channel: &ChannelId) {
+    pub(crate) async fn find_probe_receiver(&self, intended: &IntendedConsenter, address: &str, channel: &ChannelId) {
         let inquiry = Inquiry { group: intended.probe, members: intended.probe, channel: channel.clone() };
         let frame = encode_frame(Inquiry::KIND, &[&inquiry.encode()]);
         while let Some(key) =
-            self.server_key.as_ref().filter(|_| !intended.is_certain() && intended.holder.get().is_none())
+            self.server_key.as_ref().filter(|_| !intended.is_certain() && intended.probe_receiver.get().is_none())
         {
             match tokio::time::timeout(PROBE_TIME_MAX, self.is_answered(intended, address, key, &frame)).await {
                 // This node records its own probe before it answers. So if nothing is recorded yet, another node has
                 // answered.
-                Ok(true) => _ = intended.holder.set(Holder::Another),
+                Ok(true) => _ = intended.probe_receiver.set(ProbeReceiver::Another),
                 _ => tokio::time::sleep(PROBE_PAUSE).await,
             }
         }
@@ -191,7 +191,7 @@ impl TlsKeys {
     }
 }
 
-const fn is_silence(error: &TlsError) -> bool {
+const fn is_unanswered(error: &TlsError) -> bool {
     matches!(error, TlsError::Io(_) | TlsError::TimedOut)
 }
 
@@ -209,7 +209,7 @@ impl fmt::Display for IntendedConsenter {
                  only follows: correct {SERVER_CERTIFICATE}, or name the new certificate in a config update"
             );
         }
-        let answers = !self.is_key_named || self.holder.get() == Some(&Holder::ThisNode);
+        let answers = !self.is_key_named || self.probe_receiver.get() == Some(&ProbeReceiver::ThisNode);
         let what = if answers { "answers for" } else { "has the TLS key of" };
         write!(
             f,

@@ -15,7 +15,7 @@ use crate::ledgers::fast_forward::{FastForward, MissingBlock};
 
 /// For as long as the channel waits for block `next`, tries to fetch that block's certificate or to fast-forward the
 /// ledger. With `archives_skipped`, the blocks that the ledger loses by a fast-forward are archived.
-pub(super) async fn get_past(weak: Weak<Registrar>, id: ChannelId, next: u64, archives_skipped: bool) {
+pub(super) async fn recover_missing_block(weak: Weak<Registrar>, id: ChannelId, next: u64, archives_skipped: bool) {
     let mut attempts = FastForward::new(next, archives_skipped);
     loop {
         sleep(attempts.pause()).await;

@@ -58,7 +58,7 @@ pub(crate) async fn watch_for_move(
         let Some(registrar) = reporter.registrar.upgrade() else { return };
         // A group that is not running yet is about to start, so it does not count as stalled.
         let is_at_work = registrar.hosting.find(group).is_none() || registrar.is_at_work(&channel);
-        let compares = missed_move::compares_chains(&registrar.health.judges.last_verdict(id));
+        let compares = missed_move::compares_chains(&registrar.health.verdicts.last_verdict(id));
         is_contradicted.fetch_and(compares, Ordering::Relaxed);
         if !searches.is_due(began.elapsed(), is_at_work, channel.ledger.first()) {
             continue;
@@ -83,7 +83,7 @@ pub(crate) async fn watch_for_move(
 impl Registrar {
     pub(crate) fn is_at_work(&self, channel: &JoinedChannel) -> bool {
         let orders = *channel.open.borrow() && channel.moved.borrow().is_none();
-        missed_move::is_at_work(&self.health.judges.last_verdict(channel.served.id()), orders)
+        missed_move::is_at_work(&self.health.verdicts.last_verdict(channel.served.id()), orders)
     }
 
     /// Do the members have other blocks than this node? `None` if their answers leave that open.

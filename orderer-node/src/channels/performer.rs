@@ -133,7 +133,7 @@ impl<'a> Performer<'a> {
             ChannelStep::KeepJoinBlock => {
                 let block = self.joining.as_ref().context("no block is being joined")?;
                 store.keep(id, &block.encoded).context("cannot keep the join block")?;
-                registrar.health.judges.forget(id);
+                registrar.health.verdicts.forget(id);
             }
             ChannelStep::ForgetJoinBlock => store.forget(id)?,
             ChannelStep::BeginRemoval => store.begin_removal(id).context("cannot note the removal")?,
@@ -150,8 +150,8 @@ impl<'a> Performer<'a> {
                 registrar.ledgers.opened_ledger(id)?.sync()?;
                 store.note_left(id, &left).context("cannot note which groups the channel has left")?;
             }
-            ChannelStep::EndTakeover => registrar.end_asking(id)?,
-            ChannelStep::SpendTakeover => registrar.spend_mark(id)?,
+            ChannelStep::EndTakeover => registrar.note_takeover_done(id)?,
+            ChannelStep::SpendTakeover => registrar.note_takeover_spent(id)?,
             ChannelStep::OpenLedger => registrar.ledgers.open_ledger(id)?.note_created_by_join(),
             ChannelStep::CloseLedger => registrar.ledgers.close_ledger(id),
             ChannelStep::DeleteLedger | ChannelStep::SetLedgerAside => {
@@ -214,7 +214,7 @@ impl<'a> Performer<'a> {
                 registrar.table.entries_mut().remove(id);
                 registrar.channels.trust_unserved(id, None);
                 registrar.hosting.forget_in_unstarted(id);
-                registrar.health.judges.forget(id);
+                registrar.health.verdicts.forget(id);
                 return Ok(Some(Input::Forgotten(id.clone())));
             }
         }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use fabric_proto::ChannelId;
 use frontend_shim::channels::Channels;
 
-use super::trial_lanes::Lanes;
+use super::proposal_locks::ProposalLocks;
 use crate::channel_table::ChannelTable;
 use crate::channel_table::info::ChannelInfo;
 use crate::data_folder::join_block::OurKeys;
@@ -26,7 +26,7 @@ pub struct Registrar {
     pub(super) channels: Channels,
     pub(super) store: Arc<JoinStore>,
     pub(super) table: ChannelTable,
-    pub(super) lanes: Lanes,
+    pub(super) proposal_locks: ProposalLocks,
     /// The consenters that a takeover from Fabric's orderers does not wait for, as the operator has named them.
     pub(super) take_over_without: Vec<String>,
     /// This lock serialises all changes of channels and groups.

@@ -17,7 +17,7 @@ use replica_host::settings::GroupSettings;
 use replica_host::tls::identity::TlsIdentity;
 
 use super::performer::Performer;
-use super::trial_lanes::Lanes;
+use super::proposal_locks::ProposalLocks;
 use super::{performer, trial};
 use crate::channel_table::ChannelTable;
 use crate::channel_table::entry::Entry;
@@ -169,7 +169,7 @@ impl Parts {
         let listener = tls.as_ref().and_then(|tls| tls.spki().ok()).map(|key| key.der().clone());
         let cluster = keys.tls.load().as_ref().map(|key| key.spki_der().to_vec().into());
         let puller = Puller::new(keys.identity.clone(), &common.mesh_identity, tls.as_ref())
-            .with_detours(common.addresses.clone());
+            .with_address_overrides(common.addresses.clone());
         begin_start_step("reading the folder `joined`");
         let (store, mut joins) = JoinStore::open(&data_dir.join(JOINED))?;
         joins.joined.extend(configured.clone());
@@ -210,7 +210,7 @@ impl Parts {
             channels,
             store,
             table,
-            lanes: Lanes::default(),
+            proposal_locks: ProposalLocks::default(),
             take_over_without: life.take_over_without.clone(),
             life: lock,
             hosting,
@@ -227,7 +227,7 @@ impl Parts {
         for (id, why) in health.fabric_logs.without_chain() {
             tracing::warn!(channel = %id, "{why}");
         }
-        health.judges.resume(registrar.list());
+        health.verdicts.resume(registrar.list());
         faults.spawn_vital("judging", serving::watch(Arc::downgrade(health)));
         spawn(sampling::sample_chains(Arc::downgrade(health)));
         if scope != Scope::Frontend {

@@ -119,7 +119,7 @@ impl Registrar {
     }
 
     /// Notes on the disk that the group has continued the chain that was taken over from Fabric's orderers.
-    pub(crate) fn end_asking(&self, id: &ChannelId) -> anyhow::Result<()> {
+    pub(crate) fn note_takeover_done(&self, id: &ChannelId) -> anyhow::Result<()> {
         if let Some(Mark::Asking(tip)) = self.store.marked(id)? {
             self.store.mark(id, Mark::Open(tip))?;
         }
@@ -127,7 +127,7 @@ impl Registrar {
     }
 
     /// Notes that the Fabric orderer's files of this channel must not be used again.
-    pub(crate) fn spend_mark(&self, id: &ChannelId) -> anyhow::Result<()> {
+    pub(crate) fn note_takeover_spent(&self, id: &ChannelId) -> anyhow::Result<()> {
         if self.store.marked(id)?.is_some() || stock::channels(&self.data_dir)?.contains_key(id) {
             self.store.mark(id, Mark::Spent)?;
         }
@@ -137,25 +137,26 @@ impl Registrar {
 
 /// During a takeover, votes for the group to continue the chain after the newest block that any member has. Ends when
 /// the channel is open.
-pub(crate) async fn ask_to_go_on(
+pub(crate) async fn vote_to_continue(
     registrar: Weak<Registrar>,
     id: ChannelId,
     group: GroupId,
     channel: Arc<JoinedChannel>,
     awaited: Awaited,
 ) {
-    let mut asking = Asking { id, group, channel, wait: Wait::default(), awaited, asked: None, logged_at: None };
-    let mut open = asking.channel.open.subscribe();
+    let mut vote =
+        TakeoverVote { id, group, channel, wait: Wait::default(), awaited, voted_tip: None, logged_at: None };
+    let mut open = vote.channel.open.subscribe();
     loop {
         if let Some(registrar) = registrar.upgrade().filter(|_| !*open.borrow())
-            && let Err(error) = asking.turn(&registrar).await
+            && let Err(error) = vote.turn(&registrar).await
         {
-            tracing::error!(channel = %asking.id, error = describe(&error), "cannot ask the group to go on with the channel");
+            tracing::error!(channel = %vote.id, error = describe(&error), "cannot ask the group to go on with the channel");
         }
         if let Ok(is_open) = timeout(TURN_INTERVAL, open.wait_for(|open| *open)).await.map(|open| open.is_ok()) {
             let Some(registrar) = registrar.upgrade().filter(|_| is_open) else { return };
-            let Err(error) = asking.note_open(&registrar).await else { return };
-            tracing::error!(channel = %asking.id, error = describe(&error), "cannot note that the channel goes on");
+            let Err(error) = vote.note_open(&registrar).await else { return };
+            tracing::error!(channel = %vote.id, error = describe(&error), "cannot note that the channel goes on");
             drop(registrar);
             sleep(PROGRESS_INTERVAL).await;
         }
@@ -163,19 +164,19 @@ pub(crate) async fn ask_to_go_on(
 }
 
 /// The state of a takeover while this node asks the other members for their tips.
-struct Asking {
+struct TakeoverVote {
     id: ChannelId,
     group: GroupId,
     channel: Arc<JoinedChannel>,
     wait: Wait,
     awaited: Awaited,
     /// The block after which this node has voted to continue the chain.
-    asked: Option<Tip>,
+    voted_tip: Option<Tip>,
     /// When this node last logged that the takeover waits for other members.
     logged_at: Option<Instant>,
 }
 
-impl Asking {
+impl TakeoverVote {
     async fn turn(&mut self, registrar: &Arc<Registrar>) -> anyhow::Result<()> {
         let Some(hosted) = registrar.hosting.find(self.group) else { return Ok(()) };
         let ledger = Arc::clone(&self.channel.ledger);
@@ -215,12 +216,12 @@ impl Asking {
             self.log_wait(&answers);
             return Ok(());
         }
-        if self.asked != Some(tip) {
+        if self.voted_tip != Some(tip) {
             self.mark(registrar, tip).await?;
             let (id, rehearsed) = (self.id.clone(), stock::digests_file(&registrar.data_dir, &self.id));
             let command = spawn_blocking(move || take_up_at(&id, &ledger, tip, &rehearsed)).await??;
             self.channel.opening.store(Some(Arc::new(command)));
-            self.asked = Some(tip);
+            self.voted_tip = Some(tip);
             tracing::info!(channel = %self.id, after = tip.number, silent = answers.silent.join("; "),
                 "asking the group to go on with the channel after its newest block");
         }
@@ -243,7 +244,7 @@ impl Asking {
 
     async fn note_open(&self, registrar: &Registrar) -> anyhow::Result<()> {
         let _change = registrar.life.hold(Work::Channel(self.id.clone(), "noting its takeover")).await;
-        aside(async { registrar.end_asking(&self.id) }).await
+        aside(async { registrar.note_takeover_done(&self.id) }).await
     }
 }
 

@@ -62,21 +62,23 @@ impl Registrar {
         while is_changing() && asked.elapsed() < ANSWER_TIMEOUT {
             sleep(LOOK_AGAIN_AFTER).await;
         }
-        let lane =
-            self.table.config_and_ledger(&inquiry.channel).and_then(|(config, _)| self.lanes.of(caller, &config));
-        let standing = aside(async { self.standing_to_tell(inquiry.group, inquiry.members) }).await;
+        let proposal_lock = self
+            .table
+            .config_and_ledger(&inquiry.channel)
+            .and_then(|(config, _)| self.proposal_locks.of(caller, &config));
+        let standing = aside(async { self.inquiry_answer(inquiry.group, inquiry.members) }).await;
         let Some(standing) = standing else {
             // Send an empty answer, which counts as none. A node of release 0.3.0 would take a closed connection for a
             // member that votes.
             writer.write_frame(encode_frame(Inquiry::KIND, &[])).await?;
             return Ok(writer.flush().await?);
         };
-        let standing = Standing { holds_channel: lane.is_some(), ..standing };
+        let standing = Standing { holds_channel: proposal_lock.is_some(), ..standing };
         writer.write_frame(encode_frame(Inquiry::KIND, &[&standing.encode()])).await?;
         writer.flush().await?;
-        let Some(lane) = lane else { return Ok(()) };
+        let Some(proposal_lock) = proposal_lock else { return Ok(()) };
         let deadline = Instant::now() + TRIAL_TIME;
-        let Ok(turn) = timeout_at(deadline, lane.lock_owned()).await else { return Ok(()) };
+        let Ok(turn) = timeout_at(deadline, proposal_lock.lock_owned()).await else { return Ok(()) };
         reader.allow(CONFIG_BLOCK_BYTES_MAX + HELLO_FRAME_BYTES_MAX);
         let Some(frame) = timeout_at(deadline, reader.read_frame()).await.unwrap_or(Ok(None))? else { return Ok(()) };
         let proposal = Proposal::decode(frame.payload).map_err(|_| garbage())?;
@@ -116,7 +118,7 @@ impl Registrar {
         let identity = Directory::of_group(group).shown(&identity);
         let ask = async |(member, consenter)| {
             if me == Some(member) {
-                return self.standing_to_tell(group.id(), group.plain_id()).map_or(Reply::None, Reply::Standing);
+                return self.inquiry_answer(group.id(), group.plain_id()).map_or(Reply::None, Reply::Standing);
             }
             let mut contact = contact_of(consenter);
             contact.address = self.hosting.dialled(contact.address);
@@ -160,7 +162,7 @@ impl Registrar {
 
     /// What this node answers about its state in a group. `None` if its disk cannot be read: the node then counts as
     /// unreachable, so that nobody takes its journal for lost, or for kept.
-    fn standing_to_tell(&self, group: GroupId, members: GroupId) -> Option<Standing> {
+    fn inquiry_answer(&self, group: GroupId, members: GroupId) -> Option<Standing> {
         self.standing(group, members).inspect_err(|error| tracing::error!(%error, "an inquiry gets no answer")).ok()
     }
 

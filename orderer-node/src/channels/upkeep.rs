@@ -46,7 +46,10 @@ pub(crate) async fn watch(weak: Weak<Registrar>, life: GroupLife, faults: Faults
         }
         for (id, ledger) in registrar.table.ledgers() {
             if let Some(next) = registrar.missing_block(&id).map(|missing| missing.next) {
-                starting.begin(&id, missing_blocks::get_past(weak.clone(), id.clone(), next, bytes_max.is_none()));
+                starting.begin(
+                    &id,
+                    missing_blocks::recover_missing_block(weak.clone(), id.clone(), next, bytes_max.is_none()),
+                );
             }
             if let Some(bytes_max) = bytes_max.filter(|bytes_max| ledger.bytes() > *bytes_max) {
                 pruning.begin(&id, keep_bound(weak.clone(), id.clone(), Arc::downgrade(&ledger), bytes_max));

@@ -56,7 +56,7 @@ async fn on_hand_over(
     Path(to): Path<u32>,
 ) -> (StatusCode, String) {
     let groups = hosting.list();
-    let asked = groups.iter().filter(|hosted| !hosted.is_resting()).map(|hosted| hand_over(hosted, &channels, to));
+    let asked = groups.iter().filter(|hosted| !hosted.has_no_channels()).map(|hosted| hand_over(hosted, &channels, to));
     sum_up(&join_all(asked).await, to)
 }
 

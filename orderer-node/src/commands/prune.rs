@@ -72,7 +72,7 @@ pub(crate) async fn admit_owner(State(action): State<&'static str>, request: Req
 }
 
 #[derive(Deserialize)]
-struct Asked {
+struct PruneRequest {
     channel: String,
     first: u64,
     archive: Option<String>,
@@ -87,8 +87,11 @@ enum How {
     DiscardLastCopy,
 }
 
-async fn on_prune(State(registrar): State<Arc<Registrar>>, Path(asked): Path<Asked>) -> (StatusCode, String) {
-    let Asked { channel, first, archive, how } = asked;
+async fn on_prune(
+    State(registrar): State<Arc<Registrar>>,
+    Path(prune_request): Path<PruneRequest>,
+) -> (StatusCode, String) {
+    let PruneRequest { channel, first, archive, how } = prune_request;
     let disposal = match how {
         None | Some(How::Archive) => Disposal::Archive(archive.map(PathBuf::from)),
         Some(How::Discard) => Disposal::Discard,

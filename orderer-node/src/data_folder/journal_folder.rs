@@ -19,7 +19,7 @@ use crate::error_text::describe;
 /// # Errors
 /// The folder holds other journals than those, or the disk fails.
 pub(crate) fn pair(data_dir: &Path, journal_dir: Option<&Path>) -> anyhow::Result<()> {
-    let (record, Seen { has_groups, found, recorded }) = (data_dir.join(RECORD), check(data_dir, journal_dir)?);
+    let (record, FolderIds { has_groups, found, recorded }) = (data_dir.join(RECORD), check(data_dir, journal_dir)?);
     let Some(folder) = journal_dir else { return if_exists(fs::remove_file(&record), &record).map(drop) };
     let id = match found.map_or_else(|| mark(folder), Ok) {
         Ok(id) => id,
@@ -86,14 +86,14 @@ pub(crate) fn unmark(folder: &Path) {
     drop(fs::remove_file(folder.join(ID)));
 }
 
-struct Seen {
+struct FolderIds {
     has_groups: bool,
     /// The id in the folder of the journals.
     found: Option<String>,
     recorded: Option<String>,
 }
 
-fn check(data_dir: &Path, journal_dir: Option<&Path>) -> anyhow::Result<Seen> {
+fn check(data_dir: &Path, journal_dir: Option<&Path>) -> anyhow::Result<FolderIds> {
     let (record, has_groups) = (data_dir.join(RECORD), !group_folders(&data_dir.join("groups"))?.is_empty());
     let found = journal_dir.map(|folder| read(&folder.join(ID))).transpose()?.flatten();
     let recorded = read(&record)?;
@@ -113,7 +113,7 @@ fn check(data_dir: &Path, journal_dir: Option<&Path>) -> anyhow::Result<Seen> {
             record.display()
         );
     }
-    Ok(Seen { has_groups, found, recorded })
+    Ok(FolderIds { has_groups, found, recorded })
 }
 
 /// Gives a folder a new id.

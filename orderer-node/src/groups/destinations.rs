@@ -166,7 +166,7 @@ impl Destinations for ChannelDestinations {
         // Wait until the new group has opened the channel. Before that its members drop the channel's requests, which
         // would fill the frontend's window for all channels of the group.
         drop(joined.open.subscribe().wait_for(|is_open| *is_open).await);
-        Some(Arc::new(Rationed { frontend, quota: self.quota_of(next) }))
+        Some(Arc::new(BacklogSubmitter { frontend, quota: self.quota_of(next) }))
     }
 
     fn lacks_blocks(&self, channel: &ChannelId) -> bool {
@@ -208,12 +208,12 @@ impl Destinations for ChannelDestinations {
 
 /// Limits resubmitted backlogs to a part of the frontend's byte quota, which its clients need too. A faulty member of a
 /// former group can add to a backlog without end.
-struct Rationed {
+struct BacklogSubmitter {
     frontend: Arc<dyn Submit>,
     quota: Arc<Semaphore>,
 }
 
-impl Submit for Rationed {
+impl Submit for BacklogSubmitter {
     fn submit(&self, submission: Submission<'_>) -> BoxFuture<'static, Result<(), SubmitError>> {
         // An envelope that is larger than the whole backlog quota takes all of it, so that it can still be sent.
         let bytes = (submission.order.envelope().len() + ENVELOPE_OVERHEAD_BYTES).min(RESUBMITTED_BYTES_MAX);

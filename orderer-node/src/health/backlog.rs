@@ -123,7 +123,7 @@ impl HostedGroup {
     /// Does a group without channels still hold requests to order? Requests do not show their channel here. While the
     /// group orders other channels, those keep this node in it anyway.
     fn holds_backlog(&self) -> bool {
-        self.is_resting() && holds_requests(&self.group.replica.status.borrow())
+        self.has_no_channels() && holds_requests(&self.group.replica.status.borrow())
     }
 
     /// The members that may still need this node, which has left the channel, to finish the move (see
@@ -135,7 +135,7 @@ impl HostedGroup {
             return Voters::NONE;
         }
         let others: Vec<_> = self.presences().into_iter().filter(|(member, _)| *member != self.me).collect();
-        let (view, delivered) = (&self.group.sessions.view, self.is_resting().then_some(status.delivered));
+        let (view, delivered) = (&self.group.sessions.view, self.has_no_channels().then_some(status.delivered));
         let awaited = Leaver { channel: id, view, others: &others, last, height, delivered }.awaited();
         if awaited.is_empty() && !self.holds_backlog() {
             released().insert(id.clone());

@@ -289,7 +289,7 @@ pub(crate) async fn watch_follower(weak: Weak<Fitness>, following: Following) {
                     // Wait until the step that started this task has put the channel into the channel table. Before
                     // that, this node would not recognise its own probe.
                     drop(life.hold(Work::Node("looking for the consenter that it is meant to be")).await);
-                    keys.find_holder(&intended, &address, config.channel_id()).await;
+                    keys.find_probe_receiver(&intended, &address, config.channel_id()).await;
                 }
             }
             std::future::pending().await

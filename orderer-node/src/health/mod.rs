@@ -10,13 +10,13 @@ pub(crate) mod fabric_logs;
 pub(crate) mod fitness;
 pub(crate) mod guarding;
 mod info;
-pub(crate) mod judges;
 pub(crate) mod omissions;
 pub(crate) mod renewal;
 mod reporting;
 pub(crate) mod rollback;
 pub(crate) mod sampling;
 pub(crate) mod serving;
+pub(crate) mod verdicts;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -28,8 +28,8 @@ use frontend_shim::channels::Channels;
 use self::backlog::Backlogs;
 use self::fabric_logs::FabricLogs;
 use self::fitness::Fitness;
-use self::judges::Judges;
 use self::renewal::Renewals;
+use self::verdicts::Verdicts;
 use crate::channel_table::ChannelView;
 use crate::channel_table::intended_consenter::TlsKeys;
 use crate::data_folder::join_block::OurKeys;
@@ -61,7 +61,7 @@ pub(crate) struct Health {
     store: Arc<JoinStore>,
     life: Arc<LifeLock>,
     pub(crate) keys: OurKeys,
-    pub(crate) judges: Judges,
+    pub(crate) verdicts: Verdicts,
     pub(crate) renewals: Arc<Renewals>,
     pub(crate) fitness: Arc<Fitness>,
     pub(crate) backlogs: Backlogs,
@@ -81,7 +81,7 @@ impl Health {
             life: Arc::clone(&life),
         };
         Self {
-            judges: Judges::new(),
+            verdicts: Verdicts::new(),
             renewals,
             fitness: Arc::new(fitness),
             backlogs: Backlogs { table: table.clone(), hosting: Arc::clone(&hosting), keys: keys.clone() },

@@ -22,9 +22,9 @@ impl Health {
         let (host, status) = (&hosted.group.sessions, *hosted.group.replica.status.borrow());
         let (joined, can_sign) = (host.channels.list(), self.token_fault().is_none());
         let channels = || joined.iter().filter(|(_, it)| can_sign && would_sign(it)).map(|(id, _)| id.clone());
-        let samples = joined
-            .iter()
-            .filter_map(|(id, channel)| Some((id.clone(), self.judges.samples.of(hosted.id(), id, &channel.ledger)?)));
+        let samples = joined.iter().filter_map(|(id, channel)| {
+            Some((id.clone(), self.verdicts.samples.of(hosted.id(), id, &channel.ledger)?))
+        });
         let away = hosted.presences().into_iter().filter(|(_, presence)| matches!(presence, Presence::Away(_)));
         // While a disk hangs, report all channels as unserved. An idle channel would still look healthy, and the others
         // would count on this node.
@@ -32,7 +32,7 @@ impl Health {
         // Report a moving channel as unserved. Its last health check may be from before the move, and a consenter that
         // leaves must not conclude from it that the next group serves.
         let is_moving = |id: &ChannelId| self.table.ordered(id).is_some_and(|channel| channel.moved.borrow().is_some());
-        let is_unserved = |id: &ChannelId| hangs || is_moving(id) || self.judges.last_verdict(id) != Verdict::Serving;
+        let is_unserved = |id: &ChannelId| hangs || is_moving(id) || self.verdicts.last_verdict(id) != Verdict::Serving;
         host.keyring.reports().set_own(MemberReport {
             votes: !status.is_silent,
             delivered: status.delivered,
@@ -56,7 +56,7 @@ impl Round<'_> {
         host.keyring.reports().set_for_frontends(FrontendReport {
             signer: self.health.keys.serialised(),
             client_key: self.health.renewals.tls_keys.load().client_key(),
-            unserved: unserved_for_frontends(host, |id| self.judges.get(id).is_some_and(Judge::warns_frontends)),
+            unserved: unserved_for_frontends(host, |id| self.verdicts.get(id).is_some_and(Judge::warns_frontends)),
             ..FrontendReport::default()
         });
     }

@@ -41,7 +41,8 @@ impl Health {
     /// Can this node no longer return to an earlier release? None while a channel does not work for another reason,
     /// which may hide the answer.
     fn bars_earlier_releases(&self) -> Option<bool> {
-        let verdicts: Vec<_> = self.table.joined().into_iter().map(|id| (self.judges.last_verdict(&id), id)).collect();
+        let verdicts: Vec<_> =
+            self.table.joined().into_iter().map(|id| (self.verdicts.last_verdict(&id), id)).collect();
         let has_lost_journals = |(verdict, id): &(Verdict, ChannelId)| match verdict.reason() {
             Some(Reason::JournalsLost) => true,
             // Without a quorum, this node's own lost journal is enough, because the absent members may have lost theirs

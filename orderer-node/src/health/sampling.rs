@@ -13,7 +13,7 @@ use fabric_proto::block::header_hash;
 use mod_smart::GroupId;
 
 use super::Health;
-use super::judges::Taken;
+use super::verdicts::LedgerSamples;
 use crate::groups::hosting::HostedGroup;
 use crate::health::serving::IDLE_SHARE;
 use crate::tasks::spawn_blocking;
@@ -43,7 +43,7 @@ pub(crate) async fn sample_chains(weak: Weak<Health>) {
         drop(health);
         let taking = spawn_blocking(|| jobs.into_iter().filter_map(Job::run).collect());
         let (Ok(taken), Some(health)) = (taking.await, weak.upgrade()) else { return };
-        health.judges.samples.0.store(Arc::new(taken));
+        health.verdicts.samples.0.store(Arc::new(taken));
         drop(health);
         // Pause in proportion to the work done, because a faulty member can ask for old headers of every channel again
         // and again.
@@ -76,10 +76,10 @@ fn jobs_of(hosted: &HostedGroup) -> Vec<Job> {
 }
 
 impl Job {
-    fn run(self) -> Option<((GroupId, ChannelId), Taken)> {
+    fn run(self) -> Option<((GroupId, ChannelId), LedgerSamples)> {
         let samples =
             forks::samples(&Headers(&*self.ledger.upgrade()?), &self.own, self.theirs.iter().map(Vec::as_slice));
-        Some((self.key, Taken { from: self.ledger, samples }))
+        Some((self.key, LedgerSamples { from: self.ledger, samples }))
     }
 }
 

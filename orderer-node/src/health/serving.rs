@@ -36,7 +36,7 @@ pub(crate) struct Service {
 /// One health check of some channels. It collects the facts about each of their groups only once.
 pub(super) struct Round<'a> {
     pub(super) health: &'a Health,
-    pub(super) judges: MutexGuard<'a, BTreeMap<ChannelId, Judge>>,
+    pub(super) verdicts: MutexGuard<'a, BTreeMap<ChannelId, Judge>>,
     groups: BTreeMap<GroupId, Option<Group>>,
     now: Duration,
 }
@@ -44,7 +44,7 @@ pub(super) struct Round<'a> {
 impl Health {
     /// Checks now whether this node serves each of its channels. The results are in the order of the channels' names.
     pub(crate) fn services(&self) -> Vec<Service> {
-        Round::new(self).validate_envelopes()
+        Round::new(self).check_all()
     }
 
     pub(crate) fn service(&self, id: &ChannelId) -> Option<Service> {
@@ -63,7 +63,7 @@ impl Health {
         let groups = self.hosting.list();
         groups.iter().for_each(|hosted| self.report_to_members(hosted));
         let mut round = Round::new(self);
-        let services = round.validate_envelopes();
+        let services = round.check_all();
         groups.iter().for_each(|hosted| round.report_to_frontends(hosted));
         services.iter().any(|service| matches!(service.verdict, Verdict::Waiting(_)))
     }
@@ -84,11 +84,11 @@ pub(crate) async fn watch(weak: Weak<Health>) {
 
 impl<'a> Round<'a> {
     fn new(health: &'a Health) -> Self {
-        let judges = health.judges.lock();
-        Self { health, judges, groups: BTreeMap::new(), now: health.judges.epoch.elapsed() }
+        let verdicts = health.verdicts.lock();
+        Self { health, verdicts, groups: BTreeMap::new(), now: health.verdicts.epoch.elapsed() }
     }
 
-    fn validate_envelopes(&mut self) -> Vec<Service> {
+    fn check_all(&mut self) -> Vec<Service> {
         self.health.table.joined().iter().filter_map(|id| self.judge(id)).collect()
     }
 
@@ -103,7 +103,7 @@ impl<'a> Round<'a> {
             .get(id)
             .map(|entry| (EntrySnapshot::of(entry), entry.info(id, health.hosting.collects())))?;
         let evidence = health.evidence(id, &snapshot, info.height, &mut self.groups);
-        let judge = self.judges.entry(id.clone()).or_insert_with(|| Judge::joined(now));
+        let judge = self.verdicts.entry(id.clone()).or_insert_with(|| Judge::joined(now));
         let (before, verdict) = (judge.verdict().clone(), judge.judge(now, &evidence).clone());
         log(id, &before, &verdict);
         for found in judge.look_at_peers(now, &evidence, requests) {

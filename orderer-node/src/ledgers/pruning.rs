@@ -32,16 +32,16 @@ pub enum Disposal {
 }
 
 /// While this lives, the ledger does not offer the blocks about to be pruned to other orderers that look for a copy.
-struct Withdrawal<'a>(&'a Ledger);
+struct HiddenBlocks<'a>(&'a Ledger);
 
-impl<'a> Withdrawal<'a> {
+impl<'a> HiddenBlocks<'a> {
     fn below(first: u64, ledger: &'a Ledger) -> Self {
         ledger.offer_from(first);
         Self(ledger)
     }
 }
 
-impl Drop for Withdrawal<'_> {
+impl Drop for HiddenBlocks<'_> {
     fn drop(&mut self) {
         self.0.offer_from(0);
     }
@@ -74,7 +74,7 @@ impl Ledgers {
         );
         // Stop offering the blocks before asking whether another orderer has them. One of the addresses may lead to
         // this node, and another node may be asking the same just now.
-        let _withdrawal = (!matches!(disposal, Disposal::Archive(_))).then(|| Withdrawal::below(first, ledger));
+        let _hidden = (!matches!(disposal, Disposal::Archive(_))).then(|| HiddenBlocks::below(first, ledger));
         let archive = match disposal {
             Disposal::Archive(Some(named)) => Some(named),
             Disposal::Archive(None) => Some(archive::own_folder(&self.ledgers_dir)?.join(id.as_str())),

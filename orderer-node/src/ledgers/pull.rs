@@ -75,7 +75,7 @@ impl Ledgers {
         }
         let (channel, read, group) = (id.clone(), Arc::clone(ledger), Arc::clone(group));
         let beginning = move || {
-            VerifiedChain::below(&read, from).map(|chain| Checks {
+            VerifiedChain::below(&read, from).map(|chain| PullVerifier {
                 id: channel,
                 ledger: read,
                 group,
@@ -113,7 +113,7 @@ async fn hashes_in_time(source: &Source, from: u64, top: Tip) -> anyhow::Result<
 }
 
 /// The state needed to verify the next pulled block.
-struct Checks {
+struct PullVerifier {
     id: ChannelId,
     ledger: Arc<Ledger>,
     group: Arc<OrderingGroup>,
@@ -125,7 +125,7 @@ struct Checks {
     verifier: Option<CertificateVerifier>,
 }
 
-impl Checks {
+impl PullVerifier {
     /// Verifies the next block, and returns it encoded, with its certificate. A block keeps its first certificate, so
     /// one that frontends refuse would keep them from ever reading the block here.
     fn verify(&mut self, block: &Block, hash: [u8; 32]) -> anyhow::Result<(Bytes, Bytes)> {
@@ -185,7 +185,9 @@ mod tests {
         let passes = |block: Block| {
             let (chain, group) = (VerifiedChain::below(&ledger, 1).unwrap(), Arc::clone(&world.group));
             let ledger = Arc::clone(&ledger);
-            Checks { id: channel(), ledger, group, taken_up_at: 0, chain, verifier: None }.verify(&block, hash).is_ok()
+            PullVerifier { id: channel(), ledger, group, taken_up_at: 0, chain, verifier: None }
+                .verify(&block, hash)
+                .is_ok()
         };
         assert_eq!(
             [theirs(10, &[1, 2, 3]), theirs(10, &[1]), theirs(20, &[1, 2, 3])].map(passes),

@@ -30,7 +30,7 @@ pub(crate) struct Puller {
     /// Are the consenters asked too, beside the endpoints? One orderer may then answer at two addresses.
     asks_consenters: bool,
     /// The address to dial in place of each address that channels name.
-    detours: Arc<BTreeMap<String, String>>,
+    address_overrides: Arc<BTreeMap<String, String>>,
     /// The TLS identities to try, in this order. None stands for a connection in the clear.
     transports: Vec<Option<TlsIdentity>>,
     has_fallen_back: Arc<AtomicBool>,
@@ -69,12 +69,18 @@ impl Puller {
         if server.is_none_or(|server| server.certificate() != client.certificate()) {
             transports.push(server.cloned());
         }
-        Self { identity, asks_consenters: false, detours: Arc::default(), transports, has_fallen_back: Arc::default() }
+        Self {
+            identity,
+            asks_consenters: false,
+            address_overrides: Arc::default(),
+            transports,
+            has_fallen_back: Arc::default(),
+        }
     }
 
     /// Applies the operator's replacements for addresses of consenters.
-    pub(crate) fn with_detours(self, detours: BTreeMap<String, String>) -> Self {
-        Self { detours: Arc::new(detours), ..self }
+    pub(crate) fn with_address_overrides(self, address_overrides: BTreeMap<String, String>) -> Self {
+        Self { address_overrides: Arc::new(address_overrides), ..self }
     }
 
     /// Also asks the consenters at their own addresses, because the endpoints of a channel may all be frontends.
@@ -130,7 +136,7 @@ impl Puller {
 
     /// A source at this address. Its TLS certificate must come from an organisation whose MSP ID `is_trusted` accepts.
     pub(crate) fn source(&self, address: &str, config: &ChannelConfig, is_trusted: impl Fn(&str) -> bool) -> Source {
-        let dialled = self.detours.get(address).map_or(address, String::as_str);
+        let dialled = self.address_overrides.get(address).map_or(address, String::as_str);
         let route = |transport: &Option<TlsIdentity>| {
             // Mark the requests as best effort, so that a source answers even without a quorum. It may lack one until
             // this node has its blocks.
@@ -272,24 +278,24 @@ pub(crate) async fn better_answers<A>(
     direct: impl Future<Output = A>,
     answering: impl Fn(&A) -> Vec<String>,
 ) -> Option<A> {
-    let so_far = Heard::of(config, &answering(usual));
-    if so_far == Heard::Enough {
+    let so_far = AnswerCount::of(config, &answering(usual));
+    if so_far == AnswerCount::Enough {
         return None;
     }
     let direct = direct.await;
-    (Heard::of(config, &answering(&direct)) > so_far).then_some(direct)
+    (AnswerCount::of(config, &answering(&direct)) > so_far).then_some(direct)
 }
 
 /// How many orderers have answered.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Heard {
+enum AnswerCount {
     Nobody,
     TooFew,
     /// So many have answered that a correct one is among them.
     Enough,
 }
 
-impl Heard {
+impl AnswerCount {
     fn of(config: &ChannelConfig, addresses: &[String]) -> Self {
         if addresses.is_empty() {
             Self::Nobody

@@ -46,7 +46,7 @@ impl NodeStatus {
     pub(crate) fn node_report(&self, services: &[Service]) -> NodeReport {
         let (health, hosting) = (&self.health, &self.health.hosting);
         let groups = hosting.list();
-        let (working, quiescent) = groups.iter().partition::<Vec<_>, _>(|group| !group.is_resting());
+        let (working, quiescent) = groups.iter().partition::<Vec<_>, _>(|group| !group.has_no_channels());
         let ended_groups: Vec<_> = hosting.list_ended().iter().map(ToString::to_string).collect();
         let (omissions, hold_up, panics) = (health.omissions(&self.counters), health.hold_up(), panics::so_far());
 

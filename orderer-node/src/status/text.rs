@@ -197,7 +197,7 @@ fn show_group(out: &mut String, group: &OrderingReport) {
     line(out, format_args!("group {name} orders {}", group.channels.join(", ")));
     line(out, format_args!("  {}", group.settings));
     let begun = if group.is_synced { "" } else { ", which has not begun" };
-    line(out, format_args!("  regency {}{begun}, led by {}", group.regency, called(group, group.leader)));
+    line(out, format_args!("  regency {}{begun}, led by {}", group.regency, member_name(group, group.leader)));
     if let Some(change) = &group.regency_change {
         line(out, format_args!("  last change of regency {} ago: {}", duration(change.age_ms), change.reason));
     }
@@ -229,7 +229,7 @@ fn show_group(out: &mut String, group: &OrderingReport) {
         line(out, format_args!("  node {} at {}{marks}", member.id, member.address));
     }
     for seen in &group.misbehaviour {
-        line(out, format_args!("  FAULT: {}: {} ({} times)", called(group, seen.replica), seen.what, seen.count));
+        line(out, format_args!("  FAULT: {}: {} ({} times)", member_name(group, seen.replica), seen.what, seen.count));
     }
 }
 
@@ -303,7 +303,7 @@ fn show_clients(out: &mut String, report: &StatusReport) {
 }
 
 /// A node by its consenter id, or by its replica number if no configuration tells.
-fn called(group: &OrderingReport, replica: u16) -> String {
+fn member_name(group: &OrderingReport, replica: u16) -> String {
     match group.member(replica) {
         Some(member) => format!("node {} at {}", member.id, member.address),
         None => format!("replica {replica}"),
@@ -429,7 +429,7 @@ mod tests {
 
     #[test]
     fn a_channel_is_called_open_only_while_it_is_served() {
-        for (state, reason, called) in [
+        for (state, reason, member_name) in [
             ("serving", None, "open"),
             ("moving", Some("moving"), "moving"),
             ("waiting", Some("no_quorum"), "WAITING (no_quorum)"),
@@ -440,7 +440,7 @@ mod tests {
             judged.sections.insert(ServiceReport::SECTION.to_owned(), services);
             let mut shown = String::new();
             show_channels(&mut shown, &judged);
-            let first = format!("channel a: {called}, 7 blocks, 2 more not certified yet, config sequence 3\n");
+            let first = format!("channel a: {member_name}, 7 blocks, 2 more not certified yet, config sequence 3\n");
             assert_eq!(shown, first + if state == "serving" { "  serving\n" } else { "" });
         }
     }

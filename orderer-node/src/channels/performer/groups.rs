@@ -81,7 +81,7 @@ impl Registrar {
             links: hosted.mesh.counters().iter().map(|peer| peer.links).sum(),
             is_busy: !hosted.trials.configs().is_empty()
                 || self.hosting.has_resubmissions(hosted, |id| self.table.entries().contains_key(id))
-                || hosted.is_resting() && self.health.backlogs.awaits_members(hosted)
+                || hosted.has_no_channels() && self.health.backlogs.awaits_members(hosted)
                 || !hosted.group.catch_up.report().channels.is_empty(),
             holds_requests: holds_requests(&status),
             is_noted: self.hosting.is_noted(hosted.id()),

@@ -26,7 +26,7 @@ use crate::channel_table::guard_findings::FindingsCache;
 use crate::channels::move_detection;
 use crate::channels::registrar::Registrar;
 use crate::channels::reporter::Reporter;
-use crate::channels::takeover::ask_to_go_on;
+use crate::channels::takeover::vote_to_continue;
 use crate::data_folder::join_block::signature_style;
 use crate::execution::joined::{JoinedChannel, NewestConfig};
 use crate::groups::hosting::Joining;
@@ -182,7 +182,7 @@ impl Registrar {
             spawn(fitness::watch_consenter(self.keys.clone(), joined())),
         ];
         if let Some(awaited) = takeover {
-            tasks.push(spawn(ask_to_go_on(
+            tasks.push(spawn(vote_to_continue(
                 reporter.registrar.clone(),
                 reporter.id.clone(),
                 group.id(),

@@ -68,8 +68,8 @@ impl CheckArgs {
             ensure!(!ahead.is_grave, "channel {id}: nothing was sent, because {}", ahead.warning);
             say(id, format!("WARNING, on the word of one organisation: {}", ahead.warning));
         }
-        for doubt in doubts(node, &config, &before) {
-            say(id, format!("WARNING: {doubt}"));
+        for problem in possible_problems(node, &config, &before) {
+            say(id, format!("WARNING: {problem}"));
         }
         let channel = before.channels.iter().find(|it| it.id == id.as_str()).context("it was removed")?;
         // Start reading at the certified height only if this node has the embedded frontend, which alone collects
@@ -111,7 +111,7 @@ impl CheckArgs {
 
 /// Findings that may keep peers and applications away, but may also be intended or harmless. They do not fail the
 /// check.
-fn doubts(node: &Config, config: &ChannelConfig, report: &StatusReport) -> Vec<String> {
+fn possible_problems(node: &Config, config: &ChannelConfig, report: &StatusReport) -> Vec<String> {
     let is_ours = |channel: &String| channel == config.channel_id().as_str();
     let warnings = warnings::all_in(report).into_iter();
     let warnings = warnings.filter(|it| match &it.subject {
@@ -132,7 +132,7 @@ fn doubts(node: &Config, config: &ChannelConfig, report: &StatusReport) -> Vec<S
 /// The channel's endpoints, dialled with this node's address overrides. Without those, a check in a copy of a network
 /// would write to the original. Prints each override that applies.
 fn endpoints(node: &Config, keys: &LoadedKeys, config: &ChannelConfig) -> BTreeMap<String, Source> {
-    let all = keys.puller().with_detours(node.addresses.clone()).endpoints(config);
+    let all = keys.puller().with_address_overrides(node.addresses.clone()).endpoints(config);
     let all: BTreeMap<_, _> = all.into_iter().rev().map(|it| (it.name().to_owned(), it)).collect();
     for (named, dialled) in node.addresses.iter().filter(|(named, dialled)| named != dialled) {
         if all.contains_key(named) {
@@ -150,8 +150,8 @@ fn findings(report: &StatusReport, id: &ChannelId) -> Vec<String> {
     groups.retain(|it| it.channels.iter().any(|name| name == id.as_str()));
     // Leave out an unconfirmed claim that a peer is ahead: one organisation must not be able to fail the checks of all
     // operators.
-    let hearsay = service(report, id).and_then(|it| it.peer_ahead).filter(|it| !it.is_grave).map(|it| it.warning);
-    let warnings = warnings::all_in(report).into_iter().filter(|warning| hearsay.as_ref() != Some(&warning.text));
+    let unconfirmed = service(report, id).and_then(|it| it.peer_ahead).filter(|it| !it.is_grave).map(|it| it.warning);
+    let warnings = warnings::all_in(report).into_iter().filter(|warning| unconfirmed.as_ref() != Some(&warning.text));
     let warnings = warnings.filter_map(|warning| match &warning.subject {
         Subject::Node => Some(warning.to_string()),
         Subject::Group(digits) => {
@@ -219,7 +219,7 @@ impl Probe<'_> {
     async fn receive(&self, sources: &[Source]) -> usize {
         let cut = cut_timeout(self.config);
         let limit = self.limit + cut;
-        if cut > SILENCE_MAX {
+        if cut > QUIET_WAIT_MAX {
             let [cut, limit] = [cut, limit].map(go_duration::format);
             say(self.config.channel_id(), format!("its batch timeout is {cut}, so the check waits up to {limit}"));
         }
@@ -288,6 +288,6 @@ const WITHOUT_TLS: &str =
     "was reached only without TLS, which peers with TLS never try: if they use it, set General.TLS.Enabled there";
 
 /// If the batch timeout is longer than this, the check announces its wait, which would otherwise look like a hang.
-const SILENCE_MAX: Duration = Duration::from_secs(10);
+const QUIET_WAIT_MAX: Duration = Duration::from_secs(10);
 
 const RETRY_AFTER: Duration = Duration::from_millis(500);

@@ -246,7 +246,7 @@ async fn naming_configs(
         blocks.seek(Seek::range(number, number)).await?;
         anyhow::Ok(ChannelConfig::from_block(&single_block(&mut blocks).await?)?)
     };
-    let sources = keys.puller().with_detours(config.addresses.clone()).endpoints_and_consenters(known);
+    let sources = keys.puller().with_address_overrides(config.addresses.clone()).endpoints_and_consenters(known);
     let answers = join_all(sources.into_iter().map(ask)).await;
     ensure!(
         names(known, keys)
@@ -321,13 +321,13 @@ async fn check_votes(
     config: &Config,
     keys: &LoadedKeys,
 ) -> anyhow::Result<()> {
-    let sources = keys.puller().with_detours(config.addresses.clone()).endpoints_and_consenters(channel);
-    let mut heard = testimonies(group, &sources).await;
+    let sources = keys.puller().with_address_overrides(config.addresses.clone()).endpoints_and_consenters(channel);
+    let mut heard = ask_about_votes(group, &sources).await;
     if needs_journal(group.view(), there, me, &heard) {
         tokio::time::sleep(SETTLING_TIME).await;
         // Ask again, and keep the earlier answer of an orderer that gives no clear one now: silence does not withdraw a
         // report of missing votes.
-        for (before, now) in heard.iter_mut().zip(testimonies(group, &sources).await) {
+        for (before, now) in heard.iter_mut().zip(ask_about_votes(group, &sources).await) {
             if now.1 != Testimony::Unclear {
                 *before = now;
             }
@@ -365,7 +365,7 @@ fn describe_votes(heard: &[(&str, Testimony)]) -> String {
 
 /// Asks each source whether it votes. The answers are in the order of the sources, each with the member at whose
 /// address it was given.
-async fn testimonies(group: &OrderingGroup, sources: &[Source]) -> Vec<(Option<ReplicaId>, Testimony)> {
+async fn ask_about_votes(group: &OrderingGroup, sources: &[Source]) -> Vec<(Option<ReplicaId>, Testimony)> {
     let ask = async |source: &Source| {
         let is_there = |member: &ReplicaId| group.consenter(*member).is_some_and(|it| it.address() == source.name());
         let said = tokio::time::timeout(ANSWER_TIMEOUT, source.testimony()).await;

@@ -17,7 +17,7 @@ use replica_host::disk::presence;
 use super::chain::Chain;
 use super::origins::{BlockReader, Unreadable, is_not_found, open_named_ledger};
 use super::stopped_node::StoppedNode;
-use super::turns::{Filling, take_turns};
+use super::turns::{LedgerFiller, take_turns};
 use crate::commands::stopped::peers::FORBIDDEN;
 use crate::data_folder::join_block::JoinBlock;
 use crate::error_text::describe;
@@ -210,7 +210,7 @@ impl StoppedNode {
         let endpoints = answering(chain, self.puller.endpoints(&newest_config(chain)?)).await;
         // The endpoints' blocks may name further peers.
         let peers = async { anyhow::Ok(answering(chain, self.unnamed_peers(chain)?).await) };
-        for slow in take_turns(&Unnamed { node: self, chain }, endpoints, peers).await? {
+        for slow in take_turns(&UnnamedSourceReader { node: self, chain }, endpoints, peers).await? {
             let name = slow.name();
             chain.say(format!("left out: {name} is too slow. To wait for it, name it with --orderer or --peer"));
         }
@@ -458,12 +458,12 @@ async fn newest_config_with(chain: &Chain, waiting: &mut [Waiting<'_>]) -> anyho
 }
 
 /// Fills a channel's ledger from the endpoints and anchor peers in its configuration, which the operator has not named.
-struct Unnamed<'a> {
+struct UnnamedSourceReader<'a> {
     node: &'a StoppedNode,
     chain: &'a Chain,
 }
 
-impl Filling for Unnamed<'_> {
+impl LedgerFiller for UnnamedSourceReader<'_> {
     type Source = Source;
 
     fn height(&self) -> u64 {

@@ -22,7 +22,7 @@ use super::consent::certify_all;
 use super::copying::{Fork, NoChain};
 use super::exchange::{Exchange, Stamp};
 use super::peer_heights::say_peers;
-use super::proposing::{standing_proposal, with_tails};
+use super::proposing::{current_proposal, with_tails};
 use super::request::{Done, GuideArgs, Request, Step};
 use super::stopped_node::StoppedNode;
 use crate::commands::stopped::{is_busy, running};
@@ -32,7 +32,7 @@ use crate::data_folder::join_block::group_of;
 use crate::error_text::describe;
 
 /// The result of one pass of the guided recovery over the operators' shared folder.
-enum Turn {
+enum PassOutcome {
     Took(Step),
     /// The recovery waits. The text has a line for each channel.
     Waits(String),
@@ -49,7 +49,7 @@ enum Turn {
 struct SignersAreDown;
 
 /// How far one channel's recovery has come, according to the operators' shared folder.
-struct Seen {
+struct ChannelProgress {
     progress: Progress,
     /// The recovery block.
     block: Option<Tip>,
@@ -90,7 +90,7 @@ impl StoppedNode {
                 done(it);
             };
             let turn = match has_gathered {
-                false => self.take_step(Step::Gather, &mut done).await.map(|()| Turn::Took(Step::Gather)),
+                false => self.take_step(Step::Gather, &mut done).await.map(|()| PassOutcome::Took(Step::Gather)),
                 true => self.turn(admin, &before, &mut done).await,
             };
             if turn.as_ref().is_err_and(is_busy) {
@@ -103,13 +103,13 @@ impl StoppedNode {
                 continue;
             }
             match turn {
-                Ok(Turn::Took(Step::Apply)) => return Ok(self.channels(Step::Apply)?.into_iter().collect()),
-                Ok(Turn::Took(_)) => (has_gathered, wait) = (true, self.request.guide.then.wait()),
-                Ok(Turn::Asks(hashes)) => {
+                Ok(PassOutcome::Took(Step::Apply)) => return Ok(self.channels(Step::Apply)?.into_iter().collect()),
+                Ok(PassOutcome::Took(_)) => (has_gathered, wait) = (true, self.request.guide.then.wait()),
+                Ok(PassOutcome::Asks(hashes)) => {
                     self.ask()?;
                     self.confirmed.get_or_insert_default().extend(hashes);
                 }
-                Ok(Turn::Waits(awaited)) => self.wait_for_change(&stamp, &mut wait, &awaited).await?,
+                Ok(PassOutcome::Waits(awaited)) => self.wait_for_change(&stamp, &mut wait, &awaited).await?,
                 Err(error) if error.is::<NoChain>() => {
                     self.wait_for_change(
                         &stamp,
@@ -144,14 +144,16 @@ impl StoppedNode {
         admin: Option<&SigningIdentity>,
         signed: &BTreeSet<[u8; 32]>,
         done: &mut dyn FnMut(Done),
-    ) -> anyhow::Result<Turn> {
+    ) -> anyhow::Result<PassOutcome> {
         let (chains, mut seen) = (self.open_chains(Step::Propose)?, Vec::new());
         for chain in &chains {
             seen.push(self.look(chain, admin, signed).await.with_context(|| format!("channel {}", chain.id()))?);
         }
         let progress: Vec<_> = seen.iter().map(|it| it.progress.clone()).collect();
         let Some(next) = next_step(&progress) else {
-            return Ok(Turn::Waits(chains.iter().zip(&seen).filter_map(|(chain, seen)| seen.awaited(chain)).collect()));
+            return Ok(PassOutcome::Waits(
+                chains.iter().zip(&seen).filter_map(|(chain, seen)| seen.awaited(chain)).collect(),
+            ));
         };
         let step = match next {
             recovery::Step::Propose => Step::Propose,
@@ -177,9 +179,9 @@ impl StoppedNode {
             unconfirmed.insert(tip.header_hash);
         }
         if !unconfirmed.is_empty() {
-            return Ok(Turn::Asks(unconfirmed));
+            return Ok(PassOutcome::Asks(unconfirmed));
         }
-        self.take(step, &due, done).await.map(|()| Turn::Took(step))
+        self.take(step, &due, done).await.map(|()| PassOutcome::Took(step))
     }
 
     /// Refuses the shared folder of a recovery that was finished earlier. Empty nodes that start from it would found
@@ -209,16 +211,16 @@ impl StoppedNode {
         chain: &Chain,
         admin: Option<&SigningIdentity>,
         signed: &BTreeSet<[u8; 32]>,
-    ) -> anyhow::Result<Seen> {
+    ) -> anyhow::Result<ChannelProgress> {
         self.read_folder(chain).await?;
-        let mut seen = Seen { progress: Progress::default(), block: None, refusal: String::new() };
+        let mut seen = ChannelProgress { progress: Progress::default(), block: None, refusal: String::new() };
         if let Some(block) = chain.recovered()? {
             self.check_not_outdated(chain, block).await?;
             (seen.progress.is_certified, seen.block) = (true, Some(block));
             return Ok(seen);
         }
         let (end, _) = with_tails(chain)?;
-        let Seen { progress, block, refusal } = &mut seen;
+        let ChannelProgress { progress, block, refusal } = &mut seen;
         progress.me = self.own_id(&group_of(&end.config).map_err(anyhow::Error::msg)?);
         let Request { without, guide, .. } = &self.request;
         for consenter in end.config.consenters() {
@@ -228,7 +230,7 @@ impl StoppedNode {
                 progress.missing.insert(consenter.id);
             }
         }
-        if let Some(proposal) = &standing_proposal(chain, &end)? {
+        if let Some(proposal) = &current_proposal(chain, &end)? {
             *block = Some(tip_of(proposal.end()));
             // The uncertified blocks may hold a change of consenters. Then the consenters from before the change sign
             // too.
@@ -273,7 +275,7 @@ impl StoppedNode {
     }
 }
 
-impl Seen {
+impl ChannelProgress {
     fn awaited(&self, chain: &Chain) -> Option<String> {
         let named = |ids: &BTreeSet<u32>| name_consenters(&Vec::from_iter(ids.iter().copied()));
         let proposer = || name_consenters(&Vec::from_iter(self.progress.gathered.first().copied()));

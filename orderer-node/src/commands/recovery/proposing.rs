@@ -83,7 +83,7 @@ impl StoppedNode {
             return Ok(tip);
         }
         let (end, mut blocks) = self.contribute(chain).await?;
-        let proposal = match standing_proposal(chain, &end)? {
+        let proposal = match current_proposal(chain, &end)? {
             Some(proposal) => proposal,
             None => {
                 let path = chain.exchange.update_path();
@@ -234,7 +234,7 @@ pub(super) fn outcome(config: &ChannelConfig, update: &Bytes) -> anyhow::Result<
 /// The proposal in the operators' shared folder, unless it is outdated. A node that has signed a proposal signs no
 /// other after the same blocks. So once it has a signature, only a conflicting certified block outdates it: more
 /// uncertified blocks or an update with other consenters do not.
-pub(super) fn standing_proposal(chain: &Chain, end: &ChainEnd) -> anyhow::Result<Option<Proposal>> {
+pub(super) fn current_proposal(chain: &Chain, end: &ChainEnd) -> anyhow::Result<Option<Proposal>> {
     if chain.exchange.proposal()?.is_none() {
         return Ok(None);
     }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 /// A ledger that takes blocks from sources.
-pub(super) trait Filling {
+pub(super) trait LedgerFiller {
     type Source;
 
     fn height(&self) -> u64;
@@ -23,7 +23,7 @@ pub(super) trait Filling {
 }
 
 /// Reads the endpoints, and then the peers. Returns the sources that are too slow.
-pub(super) async fn take_turns<F: Filling>(
+pub(super) async fn take_turns<F: LedgerFiller>(
     ledger: &F,
     endpoints: Vec<F::Source>,
     peers: impl Future<Output = anyhow::Result<Vec<F::Source>>>,
@@ -43,7 +43,7 @@ pub(super) async fn take_turns<F: Filling>(
 
 /// Reads the sources in rounds, with growing time limits, until all are finished or a round at the longest limit adds
 /// no block. Returns the sources that were cut off in the last round.
-async fn bounded_rounds<F: Filling>(ledger: &F, mut sources: Vec<F::Source>) -> anyhow::Result<Vec<F::Source>> {
+async fn bounded_rounds<F: LedgerFiller>(ledger: &F, mut sources: Vec<F::Source>) -> anyhow::Result<Vec<F::Source>> {
     let mut turn = TURN_MIN;
     while !sources.is_empty() {
         let height = ledger.height();
@@ -57,7 +57,7 @@ async fn bounded_rounds<F: Filling>(ledger: &F, mut sources: Vec<F::Source>) -> 
 }
 
 /// Reads each source for at most `turn`. Returns the sources that were cut off.
-async fn round<F: Filling>(ledger: &F, sources: Vec<F::Source>, turn: Duration) -> anyhow::Result<Vec<F::Source>> {
+async fn round<F: LedgerFiller>(ledger: &F, sources: Vec<F::Source>, turn: Duration) -> anyhow::Result<Vec<F::Source>> {
     let mut unfinished = Vec::new();
     for source in sources {
         let read = timeout(turn, ledger.read(&source)).await;
@@ -104,7 +104,7 @@ mod tests {
         is_damaged: Cell<bool>,
     }
 
-    impl Filling for Ledger {
+    impl LedgerFiller for Ledger {
         type Source = Source;
 
         fn height(&self) -> u64 {

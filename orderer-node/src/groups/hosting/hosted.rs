@@ -80,7 +80,7 @@ impl HostedGroup {
 
     /// Does the group order no channel of this node, because all have moved or were removed?
     #[must_use]
-    pub fn is_resting(&self) -> bool {
+    pub fn has_no_channels(&self) -> bool {
         self.group.sessions.channels.list().values().all(|channel| channel.moved.borrow().is_some())
     }
 
@@ -120,7 +120,7 @@ impl HostedGroup {
     /// Tells the links and the frontend whether the group has no channels left. Such a group does not warn of members
     /// that are gone, such as one that has a new key.
     pub(crate) fn update_quiescence(&self) {
-        let is_quiescent = self.is_resting();
+        let is_quiescent = self.has_no_channels();
         self.mesh.set_quiescent(is_quiescent);
         if let Some(frontend) = &self.frontend {
             frontend.set_quiescent(is_quiescent);

@@ -113,12 +113,12 @@ impl Scene {
         let (join, stop) = (JoinBlock::decode(self.genesis.encode_to_vec().into()).unwrap(), CancellationToken::new());
         let (_stop, closed) = (stop.clone().drop_guard(), TcpSocket::new_v4().unwrap());
         closed.bind("127.0.0.1:0".parse().unwrap()).unwrap();
-        let mut detours: BTreeMap<_, _> =
+        let mut address_overrides: BTreeMap<_, _> =
             (7050..=7054).map(|port| (format!("127.0.0.1:{port}"), closed.local_addr().unwrap().to_string())).collect();
         for (consenter, blocks) in join.config.consenters().iter().zip(served) {
             let (channels, listener) = (Channels::new().unwrap(), TcpListener::bind("127.0.0.1:0").await.unwrap());
             channels.add(join.config.clone(), self.ledger(blocks)).unwrap();
-            detours.insert(consenter.address(), listener.local_addr().unwrap().to_string());
+            address_overrides.insert(consenter.address(), listener.local_addr().unwrap().to_string());
             let (service, stop) = (Service::new(channels, Arc::new(Router::new()), Arc::default()), stop.clone());
             tokio::spawn(async move { service.serve_tcp(listener, stop).await });
         }
@@ -133,7 +133,7 @@ impl Scene {
             registrar: Weak::new(),
             role: Mutex::default(),
             keys: OurKeys::of_node(&identity, None),
-            puller: Puller::new(identity, &self.world.tls_of(0), None).with_detours(detours),
+            puller: Puller::new(identity, &self.world.tls_of(0), None).with_address_overrides(address_overrides),
             attempt: 0,
             is_onboarding: false,
             is_served: false,

@@ -13,13 +13,13 @@ use mod_smart::GroupId;
 /// One [`Judge`] for each channel, which decides whether this node serves the channel. The lock is held from collecting
 /// the facts until the result is in force, so that an older result never replaces a newer one.
 #[derive(Debug)]
-pub(crate) struct Judges {
+pub(crate) struct Verdicts {
     pub(super) epoch: Instant,
     by_channel: Mutex<BTreeMap<ChannelId, Judge>>,
     pub(super) samples: Samples,
 }
 
-impl Judges {
+impl Verdicts {
     pub(crate) fn new() -> Self {
         Self { epoch: Instant::now(), by_channel: Mutex::default(), samples: Samples::default() }
     }
@@ -47,10 +47,10 @@ impl Judges {
 /// For each channel in each group, the block numbers and header hashes that this node last sampled. Members compare
 /// them to detect a fork.
 #[derive(Debug, Default)]
-pub(super) struct Samples(pub(super) ArcSwap<BTreeMap<(GroupId, ChannelId), Taken>>);
+pub(super) struct Samples(pub(super) ArcSwap<BTreeMap<(GroupId, ChannelId), LedgerSamples>>);
 
 #[derive(Debug)]
-pub(super) struct Taken {
+pub(super) struct LedgerSamples {
     pub(super) from: Weak<Ledger>,
     pub(super) samples: Vec<Tip>,
 }
