@@ -99,7 +99,7 @@ impl<'a> Administration<'a> {
     pub async fn ready(&self, at: NodeId, wish: &[&str], signers: &[Person]) -> anyhow::Result<Bytes> {
         let client = &self.network.file().client;
         let block = self.config_block(at).await?.encode_to_vec();
-        ready(&block, wish, signers, (&client.msp_dir, &client.msp_id))
+        ready(&block, wish, signers, &client.msp_dir, &client.msp_id)
     }
 
     /// Waits until every node serves a configuration of this sequence, and gives it.
@@ -138,7 +138,8 @@ pub fn ready(
     config_block: &[u8],
     wish: &[&str],
     signers: &[Person],
-    (sender, sender_msp_id): (&Path, &str),
+    sender: &Path,
+    sender_msp_id: &str,
 ) -> anyhow::Result<Bytes> {
     let folder = tempfile::tempdir()?;
     let file = |name: &str| folder.path().join(name).display().to_string();

@@ -16,7 +16,8 @@ use self::run::DevRun;
 use crate::binary::orderer;
 use crate::crypto_folder::CryptoFolder;
 use crate::fabric::FabricNetwork;
-use crate::network::{alone, keep_for_inspection, temporary_folder};
+use crate::folder::{keep_for_inspection, temporary_folder};
+use crate::machine::ports::alone;
 use crate::process::{assert_no_panic, read_log};
 use crate::site::{NodeAccess, NodeId, Site};
 

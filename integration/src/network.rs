@@ -3,13 +3,12 @@
 //! All files are in a temporary folder. Two networks run at a time, because tests share two processors. When a test
 //! fails, its error and the ends of all logs are printed, and the folder is kept. Node 1 is the first leader.
 
-mod long_chain;
-mod pruning;
+pub mod long_chain;
+pub mod pruning;
 
 use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::time::Instant;
 use std::{fs, slice};
 
@@ -18,18 +17,17 @@ use fabric_channel::GenesisProfile;
 use replica_host::settings::WrittenSettings;
 use serde::Serialize;
 use tempfile::TempDir;
-use tokio::sync::{Mutex, OwnedMutexGuard, Semaphore, SemaphorePermit};
+use tokio::sync::{Semaphore, SemaphorePermit};
 
-pub use self::long_chain::Filler;
-pub use self::pruning::{output_of, verify_archive};
 use crate::binary::orderer;
 use crate::client::serving;
 use crate::crypto_folder::CryptoFolder;
+use crate::folder::{keep_for_inspection, temporary_folder};
 use crate::machine::ports::free_ports;
 use crate::material::{self, Cutting, ORDERERS};
-use crate::process::{Process, Variables, assert_no_panic, read_log, tail, wait_until_ready};
+use crate::process::{Process, Variables, assert_no_panic, read_log, wait_until_ready};
 use crate::settings::{self, SETTINGS_FILE};
-use crate::site::{NodeAccess, NodeId, PATIENCE, Site};
+use crate::site::{NodeAccess, NodeId, STEP_TIMEOUT, Site};
 
 /// A network on loopback with one channel. What its clients see of it is its [`Site`].
 #[derive(Debug)]
@@ -40,8 +38,8 @@ pub struct Network {
     nodes: BTreeMap<NodeId, Process>,
     variables: BTreeMap<NodeId, Variables>,
     /// The nodes that must be reachable whenever they say that they serve.
-    open_doors: Vec<NodeId>,
-    /// The error that [`Network::judged`] has passed on.
+    reachable_nodes: Vec<NodeId>,
+    /// The error that [`Network::keep_on_error`] has passed on.
     failure: Option<String>,
     _turn: SemaphorePermit<'static>,
 }
@@ -106,8 +104,8 @@ impl Network {
             accesses.insert(id, access);
         }
         let site = Site { genesis, user: material::user(CHANNEL)?, access: accesses };
-        let (nodes, variables, open_doors) = (BTreeMap::new(), BTreeMap::new(), site.ids());
-        Ok(Self { site, folder, keys, nodes, variables, open_doors, failure: None, _turn: turn })
+        let (nodes, variables, reachable_nodes) = (BTreeMap::new(), BTreeMap::new(), site.ids());
+        Ok(Self { site, folder, keys, nodes, variables, reachable_nodes, failure: None, _turn: turn })
     }
 
     /// A network whose nodes all run and take envelopes.
@@ -148,8 +146,8 @@ impl Network {
     }
 
     /// From now on a node may say that it serves while its address lets no ordinary client in.
-    pub fn expect_closed_door(&mut self, id: NodeId) {
-        self.open_doors.retain(|open| *open != id);
+    pub fn expect_unreachable(&mut self, id: NodeId) {
+        self.reachable_nodes.retain(|open| *open != id);
     }
 
     /// Starts a node, for the first time or again.
@@ -258,7 +256,7 @@ impl Network {
     ///
     /// # Errors
     /// The error that is passed on.
-    pub fn judged<T>(&mut self, outcome: anyhow::Result<T>) -> anyhow::Result<T> {
+    pub fn keep_on_error<T>(&mut self, outcome: anyhow::Result<T>) -> anyhow::Result<T> {
         outcome.inspect_err(|error| self.failure = Some(format!("{error:#}")))
     }
 
@@ -291,7 +289,7 @@ impl Network {
     /// # Errors
     /// A node ends, or it takes too long.
     pub async fn wait_until_open(&mut self) -> anyhow::Result<()> {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + STEP_TIMEOUT;
         for (&id, process) in &mut self.nodes {
             let is_open = wait_until_ready(slice::from_mut(process), deadline, || self.site.is_open(id)).await?;
             ensure!(is_open, "node {id} does not open the channel\n{}", process.log_tail());
@@ -301,7 +299,7 @@ impl Network {
 
     fn before_step(&self) {
         if serving::is_checked_at_every_step() {
-            self.site.assert_serving_is_true(&self.open_doors);
+            self.site.assert_serving_is_true(&self.reachable_nodes);
         }
     }
 
@@ -316,7 +314,7 @@ impl Drop for Network {
     fn drop(&mut self) {
         if self.failure.is_none() {
             self.ids().into_iter().for_each(|id| assert_no_panic(&format!("node {id}"), &self.log(id)));
-            self.site.assert_serving_is_true(&self.open_doors);
+            self.site.assert_serving_is_true(&self.reachable_nodes);
         }
         // Like the text of a panic, it stands before the logs, where an excerpt of the output still has it.
         if let Some(failure) = &self.failure {
@@ -329,33 +327,8 @@ impl Drop for Network {
     }
 }
 
-/// Prints the ends of a failed network's logs, each under the name of its process, and keeps the network's folder.
-pub(crate) fn keep_for_inspection(folder: &mut TempDir, logs: &[(String, String)]) {
-    for (name, log) in logs {
-        eprintln!("--- the end of what {name} said:\n{}", tail(log, LOG_LINES));
-    }
-    eprintln!("--- everything is in {}", folder.path().display());
-    folder.disable_cleanup(true);
-}
-
-/// Keeps out every other caller in this test program. It is for nodes whose ports cannot be chosen.
-pub async fn alone() -> OwnedMutexGuard<()> {
-    static ALONE: std::sync::LazyLock<Arc<Mutex<()>>> = std::sync::LazyLock::new(Arc::default);
-    Arc::clone(&ALONE).lock_owned().await
-}
-
-/// Where a network lies: its path is short, because sockets lie in it.
-///
-/// # Errors
-/// It cannot be made.
-pub fn temporary_folder() -> anyhow::Result<TempDir> {
-    Ok(tempfile::Builder::new().prefix("ordering-").tempdir()?)
-}
-
 /// The channel of every such network.
 pub const CHANNEL: &str = "testchannel";
 
 /// The folder in which a node stores everything.
 const DATA: &str = "data";
-
-const LOG_LINES: usize = 30;

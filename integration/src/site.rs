@@ -169,7 +169,7 @@ impl Site {
     pub async fn wait_until_quiet(&self, ids: &[NodeId]) -> anyhow::Result<u64> {
         let (mut since, mut least_lag) = (Instant::now(), u64::MAX);
         let (mut last, mut unchanged_since, mut idle_since) = (BTreeMap::new(), since, since);
-        while since.elapsed() < PATIENCE {
+        while since.elapsed() < STEP_TIMEOUT {
             // Only the time before the heights are read counts: on a busy machine the answers themselves take long.
             let (pending, asked) = (self.pending(ids).await, Instant::now());
             let mut heights = BTreeMap::new();
@@ -230,8 +230,8 @@ pub fn section<'a>(report: &'a StatusReport, name: &str) -> anyhow::Result<&'a s
 pub async fn wait_until(what: &str, mut is_so: impl AsyncFnMut() -> anyhow::Result<bool>) -> anyhow::Result<()> {
     let since = Instant::now();
     while !is_so().await? {
-        if since.elapsed() > PATIENCE {
-            bail!("after {} s it is not so that {what}", PATIENCE.as_secs());
+        if since.elapsed() > STEP_TIMEOUT {
+            bail!("after {} s it is not so that {what}", STEP_TIMEOUT.as_secs());
         }
         tokio::time::sleep(POLL).await;
     }
@@ -242,15 +242,15 @@ pub async fn wait_until(what: &str, mut is_so: impl AsyncFnMut() -> anyhow::Resu
 /// for ever.
 ///
 /// # Panics
-/// It takes several times the [`PATIENCE`].
+/// It takes several times the [`STEP_TIMEOUT`].
 pub async fn in_time<T>(what: &str, waiting: impl Future<Output = T>) -> T {
-    let limit = 5 * PATIENCE;
+    let limit = 5 * STEP_TIMEOUT;
     let ended = tokio::time::timeout(limit, waiting).await;
     ended.unwrap_or_else(|_| panic!("after {} s it is not so that {what}", limit.as_secs()))
 }
 
 /// How long a test waits for what should take a second or two.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+pub const STEP_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Longer than a decision waits for a slow disk, and its open cut to be cut by time.
 const QUIET_AFTER: Duration = Duration::from_millis(1_500);

@@ -12,9 +12,9 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::binary::frontend_shim;
+use crate::folder::temporary_folder;
 use crate::machine::ports::free_ports;
 use crate::material;
-use crate::network::temporary_folder;
 use crate::process::{Process, Variables, assert_no_panic};
 use crate::settings::{self, SETTINGS_FILE};
 use crate::site::{NodeAccess, Site};

@@ -1,9 +1,10 @@
 //! One load of a measurement, in the terms of `loadgen`.
 
 mod crowd;
+mod target;
 
 use std::fmt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 use anyhow::Context as _;
@@ -11,27 +12,9 @@ use replica_host::stages::Stage;
 use serde_json::Value;
 
 pub(super) use self::crowd::{Crowd, Data};
+pub(super) use self::target::Target;
 use crate::child_load::ChildLoad;
 use crate::loadgen::{ProcessCost, Report, StageCost, Submit};
-
-/// Whom to load.
-#[derive(Clone, Debug)]
-pub(super) struct Target {
-    /// Of a network of ours; unsigned requests need it.
-    pub(super) network_file: Option<PathBuf>,
-    /// Where Broadcast and Deliver are served, `host:port`.
-    pub(super) endpoints: Vec<String>,
-    /// The authority of their server certificates.
-    pub(super) tls_ca: PathBuf,
-    /// The keys of the network, in cryptogen's layout.
-    pub(super) crypto: PathBuf,
-    pub(super) msp_dir: PathBuf,
-    pub(super) msp_id: String,
-    /// The load is spread over all of them.
-    pub(super) channels: Vec<String>,
-    /// Whose processor time is counted.
-    pub(super) processes: Vec<(String, u32)>,
-}
 
 /// With what.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -299,8 +282,7 @@ pub(super) async fn run(target: &Target, plan: &LoadPlan, folder: &Path) -> anyh
     let mut rate = plan.expected_rate.unwrap_or(crowd.rate_guess()).max(1);
     loop {
         let count = plan.envelopes_at(rate);
-        let file =
-            tokio::task::block_in_place(|| crowd.write(target, folder, (count, plan.warmup_count.unwrap_or(0))))?;
+        let file = tokio::task::block_in_place(|| crowd.write(target, folder, count, plan.warmup_count.unwrap_or(0)))?;
         let arguments = [plan.arguments(target), vec!["--from".to_owned(), file.display().to_string()]].concat();
         let outcome = run_with(arguments, plan, folder).await?;
         // A file that ends early leaves the orderers idle for a part of the measurement.

@@ -5,10 +5,10 @@ use std::time::{Duration, Instant};
 use anyhow::{bail, ensure};
 
 use super::audit::Audit;
+use super::conduct::{NetworkPlan, conduct};
 use super::figures::Figures;
-use super::group::{Reign, takes_part};
+use super::group::{Leadership, takes_part};
 use super::watch::Watch;
-use super::{NetworkPlan, conduct};
 use crate::client::{Load, LoadPlan};
 use crate::material::Cutting;
 use crate::network::Network;
@@ -27,7 +27,7 @@ pub struct AbsentPlan {
     /// Memory that it may have in use meanwhile, bytes.
     pub resident_bytes_max: u64,
     /// How long catching up may take.
-    pub patience: Duration,
+    pub timeout: Duration,
 }
 
 /// Runs it.
@@ -44,7 +44,7 @@ pub async fn absent(plan: &AbsentPlan) -> anyhow::Result<Figures> {
 
 async fn drive(network: &mut Network, plan: &AbsentPlan, figures: &mut Figures) -> anyhow::Result<()> {
     let ids = network.ids();
-    let before = Reign::common(network, &ids, 0).await?;
+    let before = Leadership::common(network, &ids, 0).await?;
     let (leader, absent) = (before.leader, ids.iter().copied().rfind(|id| *id != before.leader).unwrap_or_default());
     let others: Vec<NodeId> = ids.iter().copied().filter(|id| *id != absent).collect();
     figures.note_load(plan.load, others.len());
@@ -54,7 +54,7 @@ async fn drive(network: &mut Network, plan: &AbsentPlan, figures: &mut Figures) 
     let since = Instant::now();
     let missed = network.height(leader).await? + plan.blocks;
     while network.height(leader).await? < missed {
-        ensure!(since.elapsed() < plan.patience, "no {} blocks within {:?}", plan.blocks, plan.patience);
+        ensure!(since.elapsed() < plan.timeout, "no {} blocks within {:?}", plan.blocks, plan.timeout);
         tokio::time::sleep(POLL).await;
     }
     let away = since.elapsed();
@@ -73,7 +73,7 @@ async fn drive(network: &mut Network, plan: &AbsentPlan, figures: &mut Figures) 
     for &id in &others {
         resident.push(mib(network.node(id)?.resident_bytes()?));
     }
-    let after = Reign::common(network, &ids, before.regency).await?;
+    let after = Leadership::common(network, &ids, before.regency).await?;
     ensure!(after == before, "while node {absent} caught up {before:?} changed to {after:?}");
     takes_part(network, absent).await?;
     let outcome = load.stop().await?;
@@ -105,8 +105,8 @@ async fn follow(network: &mut Network, absent: NodeId, leader: NodeId, plan: &Ab
         if height + BLOCKS_BEHIND >= wanted {
             return Ok(resident_max);
         }
-        if since.elapsed() > plan.patience {
-            bail!("after {:?} node {absent} has {height} blocks of {wanted}", plan.patience);
+        if since.elapsed() > plan.timeout {
+            bail!("after {:?} node {absent} has {height} blocks of {wanted}", plan.timeout);
         }
         tokio::time::sleep(POLL).await;
     }

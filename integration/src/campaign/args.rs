@@ -261,7 +261,7 @@ impl CatchUpArgs {
             message_count_max: self.block_envelopes,
             load: self.load.plan(),
             resident_bytes_max: self.memory << 20,
-            patience: TIMEOUT,
+            timeout: TIMEOUT,
         }
     }
 }

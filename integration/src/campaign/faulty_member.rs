@@ -16,10 +16,10 @@ use self::idle_leader::IdleLeader;
 use self::member::{Played, Tactic};
 use self::name_flood::NameFlood;
 use super::audit::Audit;
+use super::conduct::{NetworkPlan, conduct};
 use super::figures::Figures;
-use super::group::{Reign, all_linked};
+use super::group::{Leadership, all_linked};
 use super::watch::Watch;
-use super::{NetworkPlan, conduct};
 use crate::client::{Load, LoadPlan, Outcome};
 use crate::network::Network;
 use crate::site::{NodeId, Site, wait_until};
@@ -62,7 +62,7 @@ async fn drive(
     all_linked(network).await?;
     let mut ids = network.ids();
     // Only the next leader can take the lead by asking.
-    let faulty = Reign::common(network, &ids, 0).await?.leader % ids.len() as NodeId + 1;
+    let faulty = Leadership::common(network, &ids, 0).await?.leader % ids.len() as NodeId + 1;
     ids.retain(|id| *id != faulty);
     figures.note_load(plan.load, ids.len());
     let watches = ids.iter().map(|&id| Watch::of_envelopes(network, id)).collect::<anyhow::Result<Vec<_>>>()?;

@@ -35,7 +35,7 @@ pub async fn full_disk(plan: &FullDiskPlan) -> anyhow::Result<Figures> {
     network.wait_until_open().await?;
     let mut figures = Figures::under(&cutting);
     let outcome = drive(&mut network, &disk, plan, &mut figures).await;
-    network.judged(outcome)?;
+    network.keep_on_error(outcome)?;
     Ok(figures)
 }
 

@@ -10,16 +10,16 @@ use serde_json::Value;
 
 use crate::network::Network;
 use crate::process::POLL;
-use crate::site::{NodeId, PATIENCE, Site, section, wait_until};
+use crate::site::{NodeId, STEP_TIMEOUT, Site, section, wait_until};
 
 /// The regency that nodes are in, and who leads it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Reign {
+pub(super) struct Leadership {
     pub(super) regency: u64,
     pub(super) leader: NodeId,
 }
 
-impl Reign {
+impl Leadership {
     /// As one node sees it.
     pub(super) async fn at(site: &Site, id: NodeId) -> anyhow::Result<Self> {
         let ordering = site.ordering(id).await?;
@@ -41,7 +41,7 @@ impl Reign {
                 Some(first) if first.regency >= regency_min && found.iter().all(|it| *it == Some(first)) => {
                     return Ok(first);
                 }
-                _ if since.elapsed() > PATIENCE => {
+                _ if since.elapsed() > STEP_TIMEOUT => {
                     bail!("nodes {ids:?} do not come to a common regency of at least {regency_min}: {found:?}")
                 }
                 _ => tokio::time::sleep(POLL).await,
@@ -87,7 +87,7 @@ pub(super) async fn all_linked(site: &Site) -> anyhow::Result<()> {
 pub(super) async fn takes_part(network: &mut Network, id: NodeId) -> anyhow::Result<()> {
     all_linked(network).await?;
     let ids = network.ids();
-    let leader = Reign::common(network, &ids, 0).await?.leader;
+    let leader = Leadership::common(network, &ids, 0).await?.leader;
     let killed = ids.iter().copied().find(|it| *it != id && *it != leader).context("there are four nodes")?;
     network.kill(killed)?;
     let running: BTreeSet<NodeId> = network.running().into_iter().collect();

@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, bail, ensure};
 
 use super::audit::Audit;
+use super::conduct::{NetworkPlan, conduct};
 use super::figures::Figures;
-use super::group::Reign;
+use super::group::Leadership;
 use super::watch::Watch;
-use super::{NetworkPlan, conduct};
 use crate::binary::orderer;
 use crate::client::{Load, LoadPlan};
 use crate::network::Network;
@@ -71,14 +71,14 @@ async fn drive(network: &Network, plan: &HandOverPlan, figures: &mut Figures) ->
 
 /// How long no block came, and after how long all nodes followed the named one.
 async fn round(network: &Network, ids: &[NodeId], watches: &[Watch]) -> anyhow::Result<(Duration, Duration)> {
-    let before = Reign::common(network, ids, 0).await?;
+    let before = Leadership::common(network, ids, 0).await?;
     let next = before.leader % ids.len() as NodeId + 1;
     refuses(network, next, before.leader).await?;
 
     let since = Instant::now();
     let said = ask(network.status_socket(before.leader)?, next).await?;
     ensure!(said.status.success(), "the leader refuses: {}", String::from_utf8_lossy(&said.stderr));
-    let after = Reign::common(network, ids, before.regency + 1).await?;
+    let after = Leadership::common(network, ids, before.regency + 1).await?;
     ensure!(after.leader == next, "node {} leads instead of node {next}", after.leader);
     let led_after = since.elapsed();
     let ordering_since = Instant::now();

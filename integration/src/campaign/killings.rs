@@ -7,10 +7,10 @@ use fastrand::Rng;
 use replica_host::settings::{GroupSettings, WrittenSettings};
 
 use super::audit::Audit;
+use super::conduct::{NetworkPlan, conduct};
 use super::figures::Figures;
-use super::group::Reign;
+use super::group::Leadership;
 use super::watch::Watch;
-use super::{NetworkPlan, conduct};
 use crate::client::{Load, LoadPlan};
 use crate::network::Network;
 use crate::site::NodeId;
@@ -60,7 +60,7 @@ async fn drive(network: &mut Network, plan: &KillingsPlan, figures: &mut Figures
     audit.check(&outcome, &watches)?;
     ensure!(network.pending(&ids).await == 0, "requests wait that are never ordered");
 
-    let Reign { regency, .. } = Reign::common(network, &ids, 0).await?;
+    let Leadership { regency, .. } = Leadership::common(network, &ids, 0).await?;
     figures.note("all nodes killed", format!("{} times; {killed} SIGKILLs in all, seed {}", plan.rounds, plan.seed));
     figures.note("regency changes", regency.to_string());
     let seen: usize = watches.iter().map(Watch::count).sum();

@@ -7,10 +7,10 @@ use anyhow::{Context as _, ensure};
 use mod_smart::Limits;
 
 use super::audit::Audit;
+use super::conduct::{NetworkPlan, conduct};
 use super::figures::Figures;
-use super::group::{Reign, catches_up, takes_part};
+use super::group::{Leadership, catches_up, takes_part};
 use super::watch::Watch;
-use super::{NetworkPlan, conduct};
 use crate::client::{Load, LoadPlan};
 use crate::network::Network;
 use crate::site::{NodeId, wait_until};
@@ -104,7 +104,7 @@ struct Round {
 
 async fn round(network: &mut Network, plan: &LeaderPlan, load: &Load, watches: &[Watch]) -> anyhow::Result<Round> {
     let ids = network.ids();
-    let before = Reign::common(network, &ids, 0).await?;
+    let before = Leadership::common(network, &ids, 0).await?;
     let silent = before.leader;
     let others: Vec<NodeId> = ids.iter().copied().filter(|id| *id != silent).collect();
     let refused = |others: &[NodeId]| others.iter().map(|&id| load.unavailable(id)).sum::<u64>();
@@ -115,7 +115,7 @@ async fn round(network: &mut Network, plan: &LeaderPlan, load: &Load, watches: &
         LeaderFault::Kill => network.kill(silent)?,
         LeaderFault::Stop => network.node(silent)?.pause()?,
     }
-    let after = Reign::common(network, &others, before.regency + 1).await?;
+    let after = Leadership::common(network, &others, before.regency + 1).await?;
     let at_others: Vec<&Watch> = watches.iter().filter(|watch| watch.id() != silent).collect();
     let ordering_since = Instant::now();
     wait_until("blocks come at every other frontend", async || {
@@ -132,11 +132,11 @@ async fn round(network: &mut Network, plan: &LeaderPlan, load: &Load, watches: &
         LeaderFault::Stop => network.node(silent)?.resume()?,
     }
     catches_up(network, silent, after.leader).await?;
-    let rejoined = Reign::common(network, &ids, after.regency).await?;
+    let rejoined = Leadership::common(network, &ids, after.regency).await?;
     ensure!(rejoined == after, "the return of node {silent} changed {after:?} to {rejoined:?}");
     let returned = back_since.elapsed();
     takes_part(network, silent).await?;
-    let last = Reign::common(network, &ids, after.regency).await?;
+    let last = Leadership::common(network, &ids, after.regency).await?;
     ensure!(last == after, "after node {silent} came back {after:?} changed to {last:?}");
     Ok(Round { gap, rejoined: returned, changes: after.regency - before.regency })
 }

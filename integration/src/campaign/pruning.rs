@@ -14,7 +14,9 @@ use super::group::{all_linked, catches_up, takes_part};
 use crate::administration::{channel, ready};
 use crate::client::{Load, LoadPlan, broadcast};
 use crate::material::{self, Cutting, ORDERER_MSP_ID, PEER_MSP_ID};
-use crate::network::{CHANNEL, Filler, Network, output_of, verify_archive};
+use crate::network::long_chain::Filler;
+use crate::network::pruning::{output_of, verify_archive};
+use crate::network::{CHANNEL, Network};
 use crate::site::{NodeId, wait_until};
 
 /// What to do.
@@ -36,7 +38,7 @@ pub async fn pruning(plan: &PruningPlan) -> anyhow::Result<Figures> {
     let cutting = Cutting::default();
     let (mut network, mut figures) = (Network::prepare(&cutting).await?, Figures::under(&cutting));
     let outcome = drive(&mut network, plan, &mut figures).await;
-    network.judged(outcome).with_context(|| format!("seed {}", plan.seed))?;
+    network.keep_on_error(outcome).with_context(|| format!("seed {}", plan.seed))?;
     Ok(figures)
 }
 
@@ -166,7 +168,7 @@ async fn remove_consenter(network: &Network, from: u64) -> anyhow::Result<()> {
     }
     let (administrator, sender) = ((material::orderer_administrator_msp(), ORDERER_MSP_ID), material::user_msp());
     let update =
-        ready(network.genesis(), &["consenter", "remove", "--id", "4"], &[administrator], (&sender, PEER_MSP_ID))?;
+        ready(network.genesis(), &["consenter", "remove", "--id", "4"], &[administrator], &sender, PEER_MSP_ID)?;
     broadcast(&network.endpoint(1)?, [update]).await?;
     let has_moved = async || {
         let refusal = network.prune(1, u64::MAX, None).err().context("node 1 has dropped all blocks")?;

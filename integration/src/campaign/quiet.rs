@@ -13,9 +13,9 @@ use clap::Parser as _;
 use fabric_proto::ChannelId;
 
 use super::audit::Audit;
+use super::conduct::{NetworkPlan, conduct};
 use super::figures::Figures;
-use super::group::Reign;
-use super::{NetworkPlan, conduct};
+use super::group::Leadership;
 use crate::loadgen::{LoadgenArgs, Report, SignArgs};
 use crate::machine::processors::{Confined, Processors};
 use crate::material::{self, Cutting};
@@ -53,7 +53,7 @@ async fn drive(network: &mut Network, plan: &QuietPlan, figures: &mut Figures) -
     let half = (carried / 2.0) as u32;
     ensure!(half > 0, "the network carries nothing");
     sign(&file, (plan.time + WARM_UP).as_secs() * u64::from(half))?;
-    let before = Reign::common(network, &ids, 0).await?;
+    let before = Leadership::common(network, &ids, 0).await?;
     let processors = Processors::own()?;
     let all = processors.count();
     figures.note(
@@ -80,7 +80,7 @@ async fn drive(network: &mut Network, plan: &QuietPlan, figures: &mut Figures) -
             for &id in &ids {
                 let after = since.elapsed().as_secs_f64();
                 // A node that has no time to answer is asked again.
-                if let Ok(now) = Reign::at(&site, id).await
+                if let Ok(now) = Leadership::at(&site, id).await
                     && now != before
                 {
                     bail!("after {after:.1} s node {id} went from {before:?} to {now:?}");
@@ -102,7 +102,7 @@ async fn drive(network: &mut Network, plan: &QuietPlan, figures: &mut Figures) -
         changed = watching => changed?,
     };
     drop(busy);
-    let after = Reign::common(network, &ids, 0).await?;
+    let after = Leadership::common(network, &ids, 0).await?;
     ensure!(after == before, "{before:?} became {after:?}");
     let audit = Audit::of(network, &ids).await?;
 

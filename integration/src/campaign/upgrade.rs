@@ -19,13 +19,13 @@ use orderer_node::client::{BroadcastClient, DeliverClient, Seek};
 
 use super::audit::Audit;
 use super::figures::Figures;
-use super::group::{Reign, all_linked, catches_up};
+use super::group::{Leadership, all_linked, catches_up};
 use super::watch::Watch;
 use crate::binary;
 use crate::client::{Load, LoadPlan, broadcast};
 use crate::material::Cutting;
 use crate::network::Network;
-use crate::site::{NodeId, PATIENCE, Site, section, wait_until};
+use crate::site::{NodeId, STEP_TIMEOUT, Site, section, wait_until};
 use crate::standalone::StandaloneFrontend;
 
 /// What to do.
@@ -47,7 +47,7 @@ pub async fn upgrade(plan: &UpgradePlan) -> anyhow::Result<Figures> {
     let cutting = Cutting::default();
     let (mut network, mut figures) = (Network::prepare(&cutting).await?, Figures::under(&cutting));
     let outcome = drive(&mut network, plan, &mut figures).await;
-    network.judged(outcome).map(|()| figures)
+    network.keep_on_error(outcome).map(|()| figures)
 }
 
 async fn drive(network: &mut Network, plan: &UpgradePlan, figures: &mut Figures) -> anyhow::Result<()> {
@@ -172,17 +172,17 @@ async fn begin(network: &mut Network, plan: &UpgradePlan, programs: &Path) -> an
 /// timeouts of its own, so there only the changes up to a resignation count against that limit.
 async fn restart(network: &mut Network, id: NodeId, programs: &Path, plan: &UpgradePlan) -> anyhow::Result<u64> {
     let ids = network.ids();
-    let before = Reign::common(network, &ids, 0).await?.regency;
+    let before = Leadership::common(network, &ids, 0).await?.regency;
     has_no_complaint(network, id).await?;
     let process = network.take(id)?;
-    let ended = tokio::task::spawn_blocking(move || process.stop(Signal::SIGTERM, PATIENCE)).await??;
+    let ended = tokio::task::spawn_blocking(move || process.stop(Signal::SIGTERM, STEP_TIMEOUT)).await??;
     ensure!(ended.success(), "it ended with {ended}");
     tokio::time::sleep(INSTALLED_IN).await;
     network.start_node_by(&programs.join(NODE), id)?;
     catches_up(network, id, id % ids.len() as NodeId + 1).await?;
     all_linked(network).await?;
     agree_on_a_state(network).await?;
-    let changes = Reign::common(network, &ids, before).await?.regency - before;
+    let changes = Leadership::common(network, &ids, before).await?.regency - before;
     let resigned = ids.iter().filter_map(|id| last_resignation(&network.log(*id))).max().unwrap_or_default();
     let caused = if plan.is_patient { resigned.saturating_sub(before) } else { changes };
     ensure!(caused <= 1, "one restart changed the leader {caused} times");
@@ -208,7 +208,8 @@ async fn agree_on_a_state(site: &Site) -> anyhow::Result<()> {
 /// A follower must leave envelopes to the requests of others, whatever their release. The load shows that only if the
 /// group executes within the dispatch timeout. An envelope that is ordered already shows it at any speed.
 async fn shares_requests(site: &Site, load: &Load, id: NodeId) -> anyhow::Result<()> {
-    let shares = async || Ok(Reign::at(site, id).await?.leader == id || site.frontend(id).await?.envelopes_shared > 0);
+    let shares =
+        async || Ok(Leadership::at(site, id).await?.leader == id || site.frontend(id).await?.envelopes_shared > 0);
     let attempt = async || send_late_copy(site, load, id).await;
     bring_about(site, &format!("node {id} shares the requests of others"), shares, attempt).await
 }
@@ -276,7 +277,7 @@ async fn bring_about(
         if is_so().await? {
             return Ok(true);
         }
-        last = tokio::time::timeout(PATIENCE, attempt()).await.unwrap_or_else(|_| Err(anyhow!("it took too long")));
+        last = tokio::time::timeout(STEP_TIMEOUT, attempt()).await.unwrap_or_else(|_| Err(anyhow!("it took too long")));
         is_so().await
     });
     let Err(error) = waiting.await else { return Ok(()) };

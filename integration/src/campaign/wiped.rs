@@ -6,10 +6,10 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, ensure};
 
 use super::audit::Audit;
+use super::conduct::{NetworkPlan, conduct};
 use super::figures::Figures;
-use super::group::{Reign, catches_up, takes_part};
+use super::group::{Leadership, catches_up, takes_part};
 use super::watch::Watch;
-use super::{NetworkPlan, conduct};
 use crate::client::{Load, LoadPlan};
 use crate::network::Network;
 
@@ -69,7 +69,7 @@ struct Round {
 
 async fn round(network: &mut Network, number: usize) -> anyhow::Result<Round> {
     let ids = network.ids();
-    let before = Reign::common(network, &ids, 0).await?;
+    let before = Leadership::common(network, &ids, 0).await?;
     let followers = ids.iter().copied().filter(|id| *id != before.leader);
     let wiped = followers.rev().cycle().nth(number).context("there are four nodes")?;
     network.kill(wiped)?;
@@ -80,10 +80,10 @@ async fn round(network: &mut Network, number: usize) -> anyhow::Result<Round> {
     let caught_up = since.elapsed();
 
     // It is taken back by a change of regency, behind which nothing counts that it may have said before.
-    let after = Reign::common(network, &ids, before.regency + 1).await?;
+    let after = Leadership::common(network, &ids, before.regency + 1).await?;
     let readmitted = since.elapsed();
     takes_part(network, wiped).await?;
-    let last = Reign::common(network, &ids, after.regency).await?;
+    let last = Leadership::common(network, &ids, after.regency).await?;
     let changes = last.regency - before.regency;
     ensure!(changes <= 1, "the return of node {wiped} cost {changes} regency changes");
     Ok(Round { caught_up, readmitted, changes })

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context as _, ensure};
 
-use super::{Key, blocks, key_of};
+use super::calls::blocks;
+use super::key::{Key, key_of};
 use crate::site::{NodeId, Site};
 use crate::verifier::VerifiedBlock;
 

@@ -14,7 +14,8 @@ use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{Interval, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 
-use super::{Key, key_of, occurrences};
+use super::chain::occurrences;
+use super::key::{Key, key_of};
 use crate::site::{NodeId, Site, wait_until};
 use crate::verifier::VerifiedBlock;
 

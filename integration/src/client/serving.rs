@@ -4,7 +4,7 @@
 //! `CHECK_SERVING` it does so before every step too. That is no default, because a check lets the network settle, and
 //! many tests take their next step before it has.
 //!
-//! A node that cannot be reached fails. A test that shuts clients out on purpose says so with `expect_closed_door`.
+//! A node that cannot be reached fails. A test that shuts clients out on purpose says so with `expect_unreachable`.
 
 use std::collections::BTreeSet;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -17,8 +17,8 @@ use futures::future::join_all;
 use orderer_node::client::{BroadcastClient, DeliverClient, Endpoint, EnvelopeFactory, Seek};
 use tokio::time::{Instant, timeout};
 
-use super::{Key, key_of};
-use crate::site::{NodeId, PATIENCE, Site};
+use super::key::{Key, key_of};
+use crate::site::{NodeId, STEP_TIMEOUT, Site};
 
 /// Sends envelopes to a node for as long as it says that it serves the user's channel, until it has delivered one.
 /// Returns whether it has. A node passes too if the channel forbids this user to write, or is in maintenance.
@@ -37,7 +37,7 @@ pub async fn check(
         Some(report.channels.iter().find(|it| it.id == user.channel().as_str())?.certified_height)
     };
     let Some(height) = serves().await else { return Ok(false) };
-    let (deadline, mut sent) = (Instant::now() + PATIENCE, BTreeSet::new());
+    let (deadline, mut sent) = (Instant::now() + STEP_TIMEOUT, BTreeSet::new());
     loop {
         let last = match timeout(ANSWER_TIMEOUT, attempt(endpoint, user, height, &mut sent)).await {
             Ok(Ok(Attempt::Delivered)) => return Ok(true),

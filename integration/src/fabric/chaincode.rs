@@ -29,7 +29,7 @@ use tonic::{Request, Status, Streaming};
 use super::codec::MessageCodec;
 use super::messages::ChaincodeMessageType as Type;
 use super::messages::{ChaincodeId, ChaincodeInput, ChaincodeMessage, GetState, PutState, Response};
-use super::run;
+use super::program::run;
 
 /// The running service, and the package by which a peer knows it.
 #[derive(Debug)]

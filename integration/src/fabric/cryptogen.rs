@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use super::run;
+use super::program::run;
 use crate::crypto_folder::{CryptoFolder, ORDERER_DOMAIN};
 use crate::material::ORDERERS;
 

@@ -16,9 +16,11 @@ use orderer_node::client::Endpoint;
 
 use self::builder::write_builder;
 use self::core_yaml::configuration;
-use super::{Chaincode, FabricNetwork, Gateway};
+use super::chaincode::Chaincode;
+use super::gateway::Gateway;
+use super::network::FabricNetwork;
 use crate::process::{Process, read_log};
-use crate::site::{PATIENCE, wait_until};
+use crate::site::{STEP_TIMEOUT, wait_until};
 
 /// A peer that runs, or has been stopped.
 #[derive(Debug)]
@@ -55,7 +57,7 @@ impl Peer {
     /// # Errors
     /// It does not end in time.
     pub fn stop(&mut self) -> anyhow::Result<()> {
-        self.process.take().context("it runs")?.stop(Signal::SIGTERM, PATIENCE).map(drop)
+        self.process.take().context("it runs")?.stop(Signal::SIGTERM, STEP_TIMEOUT).map(drop)
     }
 
     /// Starts it after it was stopped.

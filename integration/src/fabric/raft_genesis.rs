@@ -8,7 +8,8 @@ use std::process::Command;
 use anyhow::Context as _;
 use bytes::Bytes;
 
-use super::{FabricNetwork, run};
+use super::network::FabricNetwork;
+use super::program::run;
 use crate::material::{Cutting, ORDERER_MSP_ID, PEER_MSP_ID};
 
 /// Who has to sign each block.

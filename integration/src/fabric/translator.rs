@@ -7,7 +7,7 @@ use std::process::Command;
 use anyhow::Context as _;
 use serde_json::{Value, json};
 
-use super::run;
+use super::program::run;
 
 /// The program, and a folder to work in.
 #[derive(Debug)]

@@ -3,14 +3,14 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::{Context as _, ensure};
+use anyhow::ensure;
 use clap::{Args, Parser, Subcommand, ValueEnum};
 
 use super::deployment::Pattern;
 use super::experiments::Conditions;
-use super::matrix::{Matrix, Site};
+use super::matrix::{Matrix, Site, sites};
 use super::plan::Goal;
-use super::world::{Bodies, Cost, Weather};
+use super::world::{Bodies, Cost, LinkQuality};
 
 /// What a request costs between continents: predicted, simulated, planned. Time is virtual.
 #[derive(Clone, Debug, Parser)]
@@ -196,7 +196,7 @@ impl WorldArgs {
         let cost = if self.cpu { Cost::measured() } else { Cost::default() };
         let sync = self.sync_us.map_or(cost.sync, Duration::from_micros);
         Ok(Conditions {
-            weather: Weather {
+            link_quality: LinkQuality {
                 jitter: self.jitter,
                 loss: self.loss,
                 mbit: self.mbit,
@@ -226,16 +226,6 @@ impl PlaceArgs {
     pub fn client_sites(&self, matrix: &Matrix) -> anyhow::Result<Vec<Site>> {
         if self.clients.is_empty() { Ok(matrix.sites().collect()) } else { sites(matrix, &self.clients) }
     }
-}
-
-/// The sites of these names.
-///
-/// # Errors
-/// Names what is in no matrix.
-pub fn sites<T: AsRef<str>>(matrix: &Matrix, names: &[T]) -> anyhow::Result<Vec<Site>> {
-    let known = || matrix.sites().map(|site| matrix.name(site)).collect::<Vec<_>>().join(", ");
-    let site = |name: &str| matrix.site(name).with_context(|| format!("no site is called {name}: {}", known()));
-    names.iter().map(|name| site(name.as_ref())).collect()
 }
 
 impl PlanArgs {

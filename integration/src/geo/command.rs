@@ -76,15 +76,15 @@ pub fn page(conditions: &Conditions, findings: &[Finding]) -> Page {
 }
 
 fn describe(conditions: &Conditions) -> String {
-    let Conditions { weather, cost, window, requests, seed } = conditions;
-    let loss = if weather.loss > 0.0 { format!(", loss {} %", weather.loss * 100.0) } else { String::new() };
-    let mbit = weather.mbit.map(|mbit| format!(", {mbit} Mbit/s")).unwrap_or_default();
-    let directed = if weather.is_directed { ", each direction by itself" } else { "" };
+    let Conditions { link_quality, cost, window, requests, seed } = conditions;
+    let loss = if link_quality.loss > 0.0 { format!(", loss {} %", link_quality.loss * 100.0) } else { String::new() };
+    let mbit = link_quality.mbit.map(|mbit| format!(", {mbit} Mbit/s")).unwrap_or_default();
+    let directed = if link_quality.is_directed { ", each direction by itself" } else { "" };
     let work = if cost.verify.is_zero() { "work costs nothing" } else { "work costs time" };
     format!(
         "Virtual time; jitter {} x the deviations{loss}{mbit}{directed}; {work}, a sync {} us; \
          window {window}; about {requests} requests of each client; seed {seed}",
-        weather.jitter,
+        link_quality.jitter,
         cost.sync.as_micros()
     )
 }

@@ -1,6 +1,7 @@
 //! The thesis's experiments about distances, each a named command.
 //! They are from its chapters 5 and 6.
 
+mod conditions;
 mod leader;
 mod measured;
 mod ordering;
@@ -11,7 +12,7 @@ mod variants;
 mod wheat;
 
 use super::finding::Finding;
-use super::world::{Cost, Weather};
+pub use conditions::Conditions;
 pub(super) use measured::{Measured, engine_of, measure};
 
 /// A named experiment of the thesis.
@@ -23,21 +24,6 @@ pub struct Experiment {
     pub about: &'static str,
     /// Runs the experiment.
     pub run: fn(&Conditions) -> anyhow::Result<Finding>,
-}
-
-/// What is the same in all experiments of a run.
-#[derive(Clone, Copy, Debug)]
-pub struct Conditions {
-    /// What the network is like where it is not calm.
-    pub weather: Weather,
-    /// What work costs.
-    pub cost: Cost,
-    /// The size of the wider window that is compared with a window of one.
-    pub window: u64,
-    /// How many requests of each client stand behind a figure with jitter, about.
-    pub requests: u32,
-    /// The source of all randomness.
-    pub seed: u64,
 }
 
 /// All of them, in the order of the thesis.

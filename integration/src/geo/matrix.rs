@@ -1,7 +1,7 @@
 //! How far sites are from each other, in the laboratory's unit of fractional milliseconds.
 //! Tables and files are those of [`orderer_node::dev::wan`], so that one file serves real processes and the laboratory.
 
-use anyhow::ensure;
+use anyhow::{Context as _, ensure};
 use orderer_node::dev::wan::matrix as wide_area;
 
 /// The number of a site: its place in the matrix.
@@ -131,6 +131,16 @@ impl From<wide_area::Matrix> for Matrix {
         let trips = trips.map(|trip| RoundTrip { mean: trip.mean_ms, deviation: trip.deviation_ms }).collect();
         Self { names, trips }
     }
+}
+
+/// The sites of these names.
+///
+/// # Errors
+/// Names what is in no matrix.
+pub fn sites<T: AsRef<str>>(matrix: &Matrix, names: &[T]) -> anyhow::Result<Vec<Site>> {
+    let known = || matrix.sites().map(|site| matrix.name(site)).collect::<Vec<_>>().join(", ");
+    let site = |name: &str| matrix.site(name).with_context(|| format!("no site is called {name}: {}", known()));
+    names.iter().map(|name| site(name.as_ref())).collect()
 }
 
 #[cfg(test)]

@@ -5,14 +5,14 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use serde_json::json;
 
-use super::args::{MeasureArgs, sites};
+use super::args::MeasureArgs;
 use super::deployment::{Deployment, Pattern};
 use super::experiments::{Conditions, engine_of};
 use super::finding::{Finding, distributions};
 use super::floor::floor;
-use super::matrix::Matrix;
+use super::matrix::{Matrix, sites};
 use super::stats::{p50, percentile};
-use super::world::{self, Load, Setup, Weather};
+use super::world::{self, LinkQuality, Load, Setup};
 use crate::page::Table;
 
 /// Simulates the deployment and reports its latencies.
@@ -33,7 +33,7 @@ pub fn measure(conditions: &Conditions, args: &MeasureArgs) -> anyhow::Result<Fi
         window: conditions.window,
         bodies: args.bodies,
         engine: engine_of(&deployment),
-        weather: if args.calm { Weather::CALM } else { conditions.weather },
+        link_quality: if args.calm { LinkQuality::CALM } else { conditions.link_quality },
         cost: conditions.cost,
         lasts: calm.warm_up + Duration::from_secs(args.seconds),
         seed: conditions.seed,

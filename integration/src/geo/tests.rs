@@ -13,7 +13,7 @@ use crate::geo::floor::floor;
 use crate::geo::matrix::{Matrix, Site};
 use crate::geo::plan_finding::plan;
 use crate::geo::stats::p50;
-use crate::geo::world::{Cost, Engine, Load, Setup, Weather, run};
+use crate::geo::world::{Cost, Engine, LinkQuality, Load, Setup, run};
 
 /// The leader first.
 const SITES: [&str; 5] = ["Oregon", "Ireland", "Sydney", "Sao Paulo", "Virginia"];
@@ -73,11 +73,11 @@ fn counters_and_the_core_agree_on_what_a_request_costs() {
 
 #[test]
 fn a_world_that_is_run_twice_is_the_same_and_another_seed_is_another_world() {
-    let weather = Weather { jitter: 1.0, loss: 0.01, mbit: Some(100.0), is_directed: true };
+    let link_quality = LinkQuality { jitter: 1.0, loss: 0.01, mbit: Some(100.0), is_directed: true };
     let world = |seed| {
         let deployment = wheat(&Matrix::table_5_7());
         let load = Load::Closed(3);
-        let setup = Setup { weather, cost: Cost::measured(), load, window: 4, seed, ..calm(deployment) };
+        let setup = Setup { link_quality, cost: Cost::measured(), load, window: 4, seed, ..calm(deployment) };
         run(&setup).expect("a world without faults")
     };
     let (first, second, other) = (world(1), world(1), world(2));

@@ -26,7 +26,7 @@ use future::Future;
 use links::{Links, Place};
 use mod_smart::{Client as Asker, ReplicaId, Request, RequestId, SessionId, Time};
 use node::{Effect, Node};
-pub use setup::{Bodies, Cost, Engine, Load, Setup, Weather};
+pub use setup::{Bodies, Cost, Engine, LinkQuality, Load, Setup};
 use simulator::channel::genesis::{channel, envelope};
 use simulator::keys::{Key, checksum};
 use simulator::plan::GROUP;
@@ -86,7 +86,7 @@ impl<'a> World<'a> {
         ensure!(!setup.clients.is_empty() && setup.clients.len() <= CLIENTS_MAX, "1 to {CLIENTS_MAX} clients");
         let mut random = Rng::with_seed(setup.seed);
         let sites: Vec<_> = setup.deployment.replicas.iter().chain(&setup.clients).copied().collect();
-        let links = Links::new(&setup.matrix, &sites, setup.weather, Rng::with_seed(random.u64(..)));
+        let links = Links::new(&setup.matrix, &sites, setup.link_quality, Rng::with_seed(random.u64(..)));
         let is_in_order = setup.engine == Engine::Core;
         let view = if is_in_order { Some(view::view_of(&setup.deployment)?) } else { None };
         let rule = Rule::of(&setup.deployment, view);
@@ -285,7 +285,7 @@ fn nodes(setup: &Setup, clients: &[Client]) -> anyhow::Result<Vec<Box<dyn Node>>
     let application = view::application_of(setup, &view)?;
     let ids: Vec<_> = clients.iter().map(|client| client.id).collect();
     let node = |me: ReplicaId| {
-        Box::new(CoreNode::new((me, view.clone()), application.clone(), ids.clone(), setup)) as Box<dyn Node>
+        Box::new(CoreNode::new(me, view.clone(), application.clone(), ids.clone(), setup)) as Box<dyn Node>
     };
     Ok(view.replicas().map(node).collect())
 }

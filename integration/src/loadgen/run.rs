@@ -2,6 +2,7 @@
 
 mod checks;
 mod describe;
+mod rates;
 mod snapshot;
 mod ticker;
 
@@ -14,7 +15,7 @@ use orderer_node::client::EnvelopeFactory;
 use tokio::time::sleep;
 
 use self::checks::{check_counts, check_receivers};
-use self::describe::rates;
+use self::rates::rates;
 use self::snapshot::{Measured, Snapshot, check_processes};
 use self::ticker::Ticker;
 use super::args::LoadgenArgs;

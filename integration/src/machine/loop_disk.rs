@@ -8,7 +8,7 @@ use std::process::Command;
 use anyhow::{Context as _, bail};
 use tempfile::TempDir;
 
-use crate::network::temporary_folder;
+use crate::folder::temporary_folder;
 use crate::process::POLL;
 
 /// A mounted file system. It is gone with this value.

@@ -4,10 +4,16 @@
 //! connections are made meanwhile.
 
 use std::net::TcpListener;
-use std::sync::Mutex;
-use std::sync::PoisonError;
+use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 
 use anyhow::bail;
+use tokio::sync::OwnedMutexGuard;
+
+/// Keeps out every other caller in this test program. It is for nodes whose ports cannot be chosen.
+pub async fn alone() -> OwnedMutexGuard<()> {
+    static ALONE: LazyLock<Arc<tokio::sync::Mutex<()>>> = LazyLock::new(Arc::default);
+    Arc::clone(&ALONE).lock_owned().await
+}
 
 /// So many ports of loopback in a row on which nobody listens, and which no other test of this process is given.
 ///

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crrl::p256::PublicKey;
 use prost::Message as _;
 
-use super::Flaw;
+use super::flaw::Flaw;
 use super::identity::{is_issued_by, key_of};
 use super::messages::{
     ChannelHeader, ConfigEnvelope, ConfigGroup, Consenter, Envelope, FabricMspConfig, IdentifierHeader,

@@ -8,7 +8,7 @@ use sha2::{Digest as _, Sha256};
 use x509_parser::certificate::X509Certificate;
 use x509_parser::pem::parse_x509_pem;
 
-use super::Flaw;
+use super::flaw::Flaw;
 
 /// The public key of a certificate in PEM.
 pub(super) fn key_of(certificate_pem: &[u8]) -> Result<PublicKey, Flaw> {

@@ -13,7 +13,7 @@ use super::load::LoadPlan;
 use super::network::{ClientSite, WanNetwork};
 use super::outcome::{Fault, FaultsOutcome, LeaderChange, SiteCourse};
 use super::page;
-use super::reigns::{Beginning, Reigns};
+use super::regencies::{Beginning, RegencyWatcher};
 use crate::campaign::{Audit, Watch};
 use crate::child_load::ChildLoad;
 use crate::loadgen::Report;
@@ -31,7 +31,7 @@ pub(super) async fn run(args: &FaultsArgs) -> anyhow::Result<Vec<String>> {
     let ids = network.nodes.ids();
     let clients = network.clients();
     let watches = Watch::all(&network.frontends, &network.frontends.ids())?;
-    let reigns = Reigns::start(network.nodes.clone());
+    let regencies = RegencyWatcher::start(network.nodes.clone());
     let plan = LoadPlan {
         rate_per_s: Some(args.rate),
         payload_bytes: PAYLOAD_BYTES,
@@ -42,18 +42,18 @@ pub(super) async fn run(args: &FaultsArgs) -> anyhow::Result<Vec<String>> {
     let loads = clients.iter().map(|client| plan.start(client, network.folder()));
     let loads = loads.collect::<anyhow::Result<Vec<_>>>()?;
     let mut course =
-        Course { network: &mut network, watches: &watches, step: Duration::from_secs(args.step), done: Vec::new() };
+        FaultRun { network: &mut network, watches: &watches, step: Duration::from_secs(args.step), done: Vec::new() };
     course.rest().await;
     course.play(args, &layout).await?;
     let done = course.done;
     let reports = try_join_all(loads.into_iter().map(ChildLoad::finish)).await?;
-    let leaders: Vec<Led> =
-        reigns.seen().into_iter().map(|it| (it.clone(), network.site(it.leader as NodeId + 1))).collect();
+    let leaders: Vec<RegencyStart> =
+        regencies.seen().into_iter().map(|it| (it.clone(), network.site(it.leader as NodeId + 1))).collect();
     let audit = Audit::of(&network.nodes, &ids).await.context("the chains at the end")?;
     for watch in &watches {
         audit.check_watch(watch).context("what a client was given")?;
     }
-    let outcome = judge(args, &network.description, (&clients, &reports), (done, leaders, &audit));
+    let outcome = outcome_of(args, &network.description, &clients, &reports, done, leaders, &audit);
     print(page::text(&outcome))?;
     if let Some(file) = &args.html {
         write_text(&page::page(&outcome).render(), file)?;
@@ -65,27 +65,27 @@ pub(super) async fn run(args: &FaultsArgs) -> anyhow::Result<Vec<String>> {
 }
 
 /// What was done, and when.
-type Done = (SystemTime, Fault);
+type InjectedFault = (SystemTime, Fault);
 
 /// A regency that began, and the site of its leader.
-type Led = (Beginning, String);
+type RegencyStart = (Beginning, String);
 
 /// What happens to the network.
-struct Course<'a> {
+struct FaultRun<'a> {
     network: &'a mut WanNetwork,
     watches: &'a [Watch],
     step: Duration,
-    done: Vec<Done>,
+    done: Vec<InjectedFault>,
 }
 
-impl Course<'_> {
+impl FaultRun<'_> {
     async fn rest(&self) {
         tokio::time::sleep(self.step).await;
     }
 
     async fn play(&mut self, args: &FaultsArgs, layout: &Layout) -> anyhow::Result<()> {
         let ids = self.network.nodes.ids();
-        let leader = self.network.reign(&ids).await?.leader as NodeId + 1;
+        let leader = self.network.leadership(&ids).await?.leader as NodeId + 1;
         let site = self.network.site(leader);
         self.kill(leader, &format!("the node at {site}, which leads, is killed")).await?;
         self.restart(leader).await?;
@@ -96,7 +96,7 @@ impl Course<'_> {
                 node.with_context(|| format!("there is no node at {site}"))? as NodeId + 1
             }
             None => {
-                let leads = self.network.reign(&ids).await?.leader as NodeId + 1;
+                let leads = self.network.leadership(&ids).await?.leader as NodeId + 1;
                 let mut others = ids.iter().copied().filter(|&id| id != leader && id != leads);
                 let heavy = |id: &NodeId| args.setting.heavy.iter().any(|&heavy| NodeId::from(heavy) == *id);
                 let of_heavy = others.clone().find(heavy);
@@ -112,18 +112,18 @@ impl Course<'_> {
 
     async fn kill(&mut self, id: NodeId, what: &str) -> anyhow::Result<()> {
         let others: Vec<NodeId> = self.network.nodes.ids().into_iter().filter(|&other| other != id).collect();
-        let before = self.network.reign(&others).await?;
+        let before = self.network.leadership(&others).await?;
         let (at, wall) = (Instant::now(), SystemTime::now());
         self.network.kill(id)?;
         self.rest().await;
-        self.note((at, wall), what, before.regency, None, &others).await
+        self.note(at, wall, what, before.regency, None, &others).await
     }
 
     async fn restart(&mut self, id: NodeId) -> anyhow::Result<()> {
         let ids = self.network.nodes.ids();
         let other = ids.iter().copied().find(|&other| other != id).context("there is one node only")?;
         let others: Vec<NodeId> = ids.iter().copied().filter(|&other| other != id).collect();
-        let before = self.network.reign(&others).await?;
+        let before = self.network.leadership(&others).await?;
         let (at, wall) = (Instant::now(), SystemTime::now());
         let missed = self.network.nodes.height(other).await?;
         self.network.restart(id)?;
@@ -138,13 +138,14 @@ impl Course<'_> {
         let rejoined = at.elapsed();
         tokio::time::sleep(self.step.saturating_sub(rejoined)).await;
         let what = format!("the node at {} is started again", self.network.site(id));
-        self.note((at, wall), &what, before.regency, Some(rejoined), &ids).await
+        self.note(at, wall, &what, before.regency, Some(rejoined), &ids).await
     }
 
     /// What has come of it by now.
     async fn note(
         &mut self,
-        (at, wall): (Instant, SystemTime),
+        at: Instant,
+        wall: SystemTime,
         what: &str,
         regency_before: u64,
         rejoined: Option<Duration>,
@@ -152,14 +153,14 @@ impl Course<'_> {
     ) -> anyhow::Result<()> {
         let now = Instant::now();
         let outage = self.watches.iter().map(|watch| watch.longest_gap(at, now)).max().unwrap_or_default();
-        let reign = self.network.reign(ids).await?;
+        let leadership = self.network.leadership(ids).await?;
         let fault = Fault {
             at_s: 0.0,
             what: what.to_owned(),
             outage_s: outage.as_secs_f64(),
-            regency_changes: reign.regency - regency_before,
+            regency_changes: leadership.regency - regency_before,
             rejoined_s: rejoined.map(|it| it.as_secs_f64()),
-            leader: self.network.site(reign.leader as NodeId + 1),
+            leader: self.network.site(leadership.leader as NodeId + 1),
         };
         progress(format!("{what}: {:.2} s without a block at most, {} leads", fault.outage_s, fault.leader));
         self.done.push((wall, fault));
@@ -167,11 +168,14 @@ impl Course<'_> {
     }
 }
 
-fn judge(
+fn outcome_of(
     args: &FaultsArgs,
     setting: &str,
-    (clients, reports): (&[ClientSite], &[Report]),
-    (done, leaders, audit): (Vec<Done>, Vec<Led>, &Audit),
+    clients: &[ClientSite],
+    reports: &[Report],
+    done: Vec<InjectedFault>,
+    leaders: Vec<RegencyStart>,
+    audit: &Audit,
 ) -> FaultsOutcome {
     let began = reports.iter().map(|report| report.began_unix_s).fold(f64::INFINITY, f64::min);
     let since_began = |wall: SystemTime| wall.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64() - began;

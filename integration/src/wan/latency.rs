@@ -10,7 +10,7 @@ use replica_host::files::console::{print, progress};
 use super::args::LatencyArgs;
 use super::layout::Layout;
 use super::load::LoadPlan;
-use super::network::{ClientSite, Reign, WanNetwork};
+use super::network::{ClientSite, Leadership, WanNetwork};
 use super::outcome::{LatencyOutcome, SiteLatency};
 use crate::child_load::ChildLoad;
 use crate::loadgen::Report;
@@ -39,7 +39,7 @@ pub(super) async fn run(args: &LatencyArgs) -> anyhow::Result<Vec<String>> {
     }
     let outcome = LatencyOutcome { conditions: describe(args, &setting), sites: middle(runs) };
     print(table(&outcome))?;
-    failures.extend(outcome.sites.iter().filter_map(|site| judge(site, args.within)));
+    failures.extend(outcome.sites.iter().filter_map(|site| failure_of(site, args.within)));
     if let Some(file) = &args.json {
         write_json(&outcome, file)?;
     }
@@ -64,7 +64,7 @@ async fn measure(
         tick_ms: 1000,
     };
     let mut sites = Vec::new();
-    let mut judged = |client: &ClientSite, report: &Report, (before, after): (Reign, Reign)| {
+    let mut judged = |client: &ClientSite, report: &Report, (before, after): (Leadership, Leadership)| {
         let place = layout.matrix.site(&client.site).context("a frontend is at a site of the matrix")?;
         failures.extend(report.failures.iter().map(|failure| format!("{}: {failure}", client.site)));
         sites.push(SiteLatency {
@@ -80,20 +80,20 @@ async fn measure(
     };
     tokio::time::sleep(SETTLE).await;
     if args.rate.is_some() {
-        let before = network.reign(&ids).await?;
+        let before = network.leadership(&ids).await?;
         let loads = clients.iter().map(|client| plan.start(client, network.folder()));
         let loads = loads.collect::<anyhow::Result<Vec<_>>>()?;
         let reports = try_join_all(loads.into_iter().map(ChildLoad::finish)).await?;
-        let after = network.reign(&ids).await?;
+        let after = network.leadership(&ids).await?;
         for (client, report) in clients.iter().zip(&reports) {
             judged(client, report, (before, after))?;
         }
         return Ok((network.description.clone(), sites));
     }
     for client in &clients {
-        let before = network.reign(&ids).await?;
+        let before = network.leadership(&ids).await?;
         let report = plan.start(client, network.folder())?.finish().await?;
-        let after = network.reign(&ids).await?;
+        let after = network.leadership(&ids).await?;
         judged(client, &report, (before, after))?;
         progress(format!("{}: p50 {:.1} ms", client.site, report.latency.p50_ms));
     }
@@ -146,7 +146,7 @@ fn table(outcome: &LatencyOutcome) -> String {
     text
 }
 
-fn judge(site: &SiteLatency, within: Option<f64>) -> Option<String> {
+fn failure_of(site: &SiteLatency, within: Option<f64>) -> Option<String> {
     let off = site.off_percent();
     let (name, p50, expected) = (&site.site, site.latency.p50_ms, site.expected_ms());
     within
@@ -186,10 +186,10 @@ mod tests {
 
     #[test]
     fn a_median_is_judged_by_the_laboratory_or_else_by_the_floor() {
-        assert_eq!(judge(&site(418.0, None), Some(5.0)), None);
-        let error = judge(&site(424.0, Some(403.0)), Some(5.0)).unwrap();
+        assert_eq!(failure_of(&site(418.0, None), Some(5.0)), None);
+        let error = failure_of(&site(424.0, Some(403.0)), Some(5.0)).unwrap();
         assert_eq!(error, "Oregon: p50 424.0 ms is 5.2 % from 403.0 ms");
-        assert_eq!(judge(&site(9999.0, None), None), None);
+        assert_eq!(failure_of(&site(9999.0, None), None), None);
         let text = table(&LatencyOutcome { conditions: "c".to_owned(), sites: vec![site(424.0, Some(403.0))] });
         assert!(text.contains("424.0") && text.contains("403.0") && text.contains("5.2"), "{text}");
     }

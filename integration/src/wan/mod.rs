@@ -14,7 +14,7 @@ mod load;
 mod network;
 mod outcome;
 mod page;
-mod reigns;
+mod regencies;
 
 pub use args::{Command, FaultsArgs, LatencyArgs, SettingArgs, WanArgs};
 pub use outcome::{Fault, FaultsOutcome, LatencyOutcome, LeaderChange, SiteCourse, SiteLatency};

@@ -44,7 +44,7 @@ pub(super) struct ClientSite {
 
 /// A regency with its leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Reign {
+pub(super) struct Leadership {
     pub(super) regency: u64,
     /// By its place among the nodes.
     pub(super) leader: usize,
@@ -139,11 +139,11 @@ impl WanNetwork {
     ///
     /// # Errors
     /// None of them answers.
-    pub(super) async fn reign(&self, ids: &[NodeId]) -> anyhow::Result<Reign> {
-        let mut latest: Option<Reign> = None;
+    pub(super) async fn leadership(&self, ids: &[NodeId]) -> anyhow::Result<Leadership> {
+        let mut latest: Option<Leadership> = None;
         for &id in ids {
             let Ok(ordering) = self.nodes.ordering(id).await else { continue };
-            let found = Reign { regency: ordering.regency, leader: usize::from(ordering.leader) };
+            let found = Leadership { regency: ordering.regency, leader: usize::from(ordering.leader) };
             if latest.is_none_or(|latest| latest.regency < found.regency) {
                 latest = Some(found);
             }

@@ -29,7 +29,7 @@ use super::lies::{Last, Lie, NextBlock, Signer};
 
 /// How it behaves on its listener.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Manners {
+pub enum ListenerBehaviour {
     /// Takes links of replicas as it should, and no sessions.
     Polite,
     /// The same, and serves frontends with lies.
@@ -52,7 +52,7 @@ pub struct FalseNode {
 
 impl FalseNode {
     /// Takes node 4's place in a network.
-    pub async fn start(network: &Network, manners: Manners) -> anyhow::Result<Self> {
+    pub async fn start(network: &Network, behaviour: ListenerBehaviour) -> anyhow::Result<Self> {
         let genesis = Block::decode(network.genesis().clone())?;
         let config = ChannelConfig::from_block(&genesis)?;
         let group = ordering_group(&config)?;
@@ -68,7 +68,11 @@ impl FalseNode {
             identity: server.clone(),
             binding: VoteBinding::sign(group.id(), me, &vote_key, identity.key()),
             // It hears everybody in any case; a silent one says nothing to anybody.
-            peers: group.view().replicas().filter(|replica| manners != Manners::Silent && *replica != me).collect(),
+            peers: group
+                .view()
+                .replicas()
+                .filter(|replica| behaviour != ListenerBehaviour::Silent && *replica != me)
+                .collect(),
             directory: Arc::new(Directory::of_group(&group)),
             keyring: Arc::clone(keyring.vote_keys()),
             announcements: keyring.clone(),
@@ -80,14 +84,14 @@ impl FalseNode {
         let (to_mesh, mesh_links) = acceptor(64);
         let (to_frontends, sessions) = acceptor(64);
         let acceptors = Acceptors { grpc: Some(grpc), mesh: Some(to_mesh), frontend: Some(to_frontends) };
-        if manners == Manners::Silent {
+        if behaviour == ListenerBehaviour::Silent {
             tasks.spawn(keep(mesh_links));
             tasks.spawn(keep(sessions));
         } else {
             let acceptor = MeshAcceptor::new();
             acceptor.open(&mesh);
             tasks.spawn(acceptor.run(mesh_links));
-            if let Manners::Pushes(lie) = manners {
+            if let ListenerBehaviour::Pushes(lie) = behaviour {
                 let tip = follow(&mut tasks, network, &genesis)?;
                 let signer = Arc::new(Signer { channel: config.channel_id().clone(), identity });
                 let genesis = tip.borrow().previous_hash;

@@ -8,7 +8,7 @@ mod lies;
 
 use std::time::Duration;
 
-use false_node::{FalseNode, Manners};
+use false_node::{FalseNode, ListenerBehaviour};
 use frontend_shim::links::counters::{FrontendCounters, NodeCounters};
 use integration::client::{Load, LoadPlan, Outcome};
 use integration::material::Cutting;
@@ -24,7 +24,7 @@ use crate::processes::chains::chain_after;
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long tier: slow"]
 async fn wrong_block_signatures_are_not_counted_and_their_sender_is_named() {
-    let (network, _byzantine) = with_byzantine_node(Manners::Pushes(Lie::Signature)).await;
+    let (network, _byzantine) = with_byzantine_node(ListenerBehaviour::Pushes(Lie::Signature)).await;
     let load = begin(&network).await;
     for id in HONEST {
         wait_for_grievance(&network, id, |node| node.wrong_signatures).await;
@@ -35,7 +35,7 @@ async fn wrong_block_signatures_are_not_counted_and_their_sender_is_named() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_wrong_block_is_outvoted_and_its_sender_is_named() {
-    let (network, _byzantine) = with_byzantine_node(Manners::Pushes(Lie::Header)).await;
+    let (network, _byzantine) = with_byzantine_node(ListenerBehaviour::Pushes(Lie::Header)).await;
     let load = begin(&network).await;
     for id in HONEST {
         wait_for_grievance(&network, id, |node| node.wrong_headers).await;
@@ -47,7 +47,7 @@ async fn a_wrong_block_is_outvoted_and_its_sender_is_named() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long tier: slow"]
 async fn blocks_that_nobody_asked_for_and_garbage_end_a_session_and_its_sender_is_named() {
-    let (network, _byzantine) = with_byzantine_node(Manners::Pushes(Lie::Garbage)).await;
+    let (network, _byzantine) = with_byzantine_node(ListenerBehaviour::Pushes(Lie::Garbage)).await;
     let load = begin(&network).await;
     for id in HONEST {
         wait_for_grievance(&network, id, |node| node.beyond_credit).await;
@@ -62,7 +62,7 @@ async fn blocks_that_nobody_asked_for_and_garbage_end_a_session_and_its_sender_i
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long tier: slow"]
 async fn a_wrong_body_is_thrown_away_fetched_from_another_and_its_sender_is_named() {
-    let (network, _byzantine) = with_byzantine_node(Manners::Pushes(Lie::Body)).await;
+    let (network, _byzantine) = with_byzantine_node(ListenerBehaviour::Pushes(Lie::Body)).await;
     let frontend = StandaloneFrontend::start(&network).unwrap();
     let load = begin(&network).await;
     wait_until("the frontend holds a wrong body against node 4", async || {
@@ -80,7 +80,7 @@ async fn a_wrong_body_is_thrown_away_fetched_from_another_and_its_sender_is_name
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long tier: slow"]
 async fn a_silent_node_is_not_waited_for_and_is_named() {
-    let (network, _byzantine) = with_byzantine_node(Manners::Silent).await;
+    let (network, _byzantine) = with_byzantine_node(ListenerBehaviour::Silent).await;
     let load = begin(&network).await;
     for id in HONEST {
         wait_for_line(&network, id, &format!("no session with {}: the node is silent", named(&network))).await;
@@ -96,7 +96,7 @@ async fn a_silent_node_is_not_waited_for_and_is_named() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long tier: slow"]
 async fn false_votes_and_proposals_change_nothing_and_their_sender_is_named() {
-    let (network, byzantine) = with_byzantine_node(Manners::Polite).await;
+    let (network, byzantine) = with_byzantine_node(ListenerBehaviour::Polite).await;
     let load = begin(&network).await;
     let lying = tokio::spawn(byzantine.vote_falsely());
     for id in HONEST {
@@ -122,7 +122,7 @@ async fn false_votes_and_proposals_change_nothing_and_their_sender_is_named() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long tier: slow"]
 async fn garbage_between_replicas_ends_the_link_and_its_sender_is_named() {
-    let (network, byzantine) = with_byzantine_node(Manners::Polite).await;
+    let (network, byzantine) = with_byzantine_node(ListenerBehaviour::Polite).await;
     let load = begin(&network).await;
     let lying = tokio::spawn(byzantine.talk_garbage());
     for id in HONEST {
@@ -139,9 +139,9 @@ async fn garbage_between_replicas_ends_the_link_and_its_sender_is_named() {
 }
 
 /// Three nodes that run, and something in the place of the fourth.
-async fn with_byzantine_node(manners: Manners) -> (Network, FalseNode) {
+async fn with_byzantine_node(behaviour: ListenerBehaviour) -> (Network, FalseNode) {
     let mut network = Network::prepare(&Cutting::default()).await.unwrap();
-    let byzantine = FalseNode::start(&network, manners).await.unwrap();
+    let byzantine = FalseNode::start(&network, behaviour).await.unwrap();
     for id in HONEST {
         network.start_node(id).unwrap();
     }

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use integration::site::PATIENCE;
+use integration::site::STEP_TIMEOUT;
 use orderer_node::channel_table::info::ChannelStatus as Status;
 
 use super::nodes::{Nodes, with_another_previous_hash};
@@ -26,7 +26,7 @@ async fn a_join_that_was_taken_back_does_not_come_back() {
     nodes.at(4).join(later).await.unwrap();
     let (since, mut height) = (Instant::now(), 0);
     let is_active = || nodes.at(4).info(&first).unwrap().status == Status::Active;
-    while since.elapsed() < if is_active() { Duration::from_secs(2) } else { PATIENCE } {
+    while since.elapsed() < if is_active() { Duration::from_secs(2) } else { STEP_TIMEOUT } {
         let now = nodes.at(4).info(&first).unwrap();
         assert!(now.height >= height, "{now:?} after {height}");
         height = now.height;
@@ -53,7 +53,7 @@ async fn a_wrong_first_block_at_one_node_costs_it_that_channel_until_the_right_o
     nodes.order(1, "first", 20).await;
     let (id, since) = (nodes.id("first"), Instant::now());
     while nodes.at(4).info(&id).unwrap().status != Status::Failed {
-        assert!(since.elapsed() < PATIENCE, "{:?}", nodes.at(4).info(&id));
+        assert!(since.elapsed() < STEP_TIMEOUT, "{:?}", nodes.at(4).info(&id));
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     let why = nodes.at(4).failure(&id).unwrap();

@@ -10,11 +10,11 @@ use fabric_proto::ChannelId;
 use fabric_proto::common::{Block, Status};
 use integration::administration;
 use integration::client::{assert_same, blocks, broadcast};
+use integration::folder::temporary_folder;
 use integration::machine::ports::free_ports;
 use integration::material::{self, Cutting, ORDERER_MSP_ID};
-use integration::network::temporary_folder;
 use integration::settings::{self, SETTINGS_FILE};
-use integration::site::PATIENCE;
+use integration::site::STEP_TIMEOUT;
 use integration::verifier::{VerifiedBlock, Verifier};
 use orderer_node::channel_table::info::{ChannelInfo, ChannelStatus};
 use orderer_node::channels::registrar::Registrar;
@@ -97,7 +97,7 @@ impl Nodes {
         let user = material::user(channel).unwrap();
         let envelopes: Vec<Bytes> = (0..count).map(|_| user.transaction_of_size(10)).collect();
         while let Err(error) = broadcast(&self.endpoint(id), envelopes.clone()).await {
-            assert!(since.elapsed() < PATIENCE, "node {id} does not take envelopes of {channel}: {error:#}");
+            assert!(since.elapsed() < STEP_TIMEOUT, "node {id} does not take envelopes of {channel}: {error:#}");
             tokio::time::sleep(POLL).await;
         }
         envelopes
@@ -113,7 +113,7 @@ impl Nodes {
         let before = self.config_block(at, channel).await;
         let signer = [(material::orderer_administrator_msp(), ORDERER_MSP_ID)];
         let user = material::user_msp();
-        let update = administration::ready(&before, wish, &signer, (&user, material::PEER_MSP_ID)).unwrap();
+        let update = administration::ready(&before, wish, &signer, &user, material::PEER_MSP_ID).unwrap();
         broadcast(&self.endpoint(at), [update]).await.unwrap();
         let since = Instant::now();
         loop {
@@ -121,7 +121,7 @@ impl Nodes {
             if now != before {
                 return now;
             }
-            assert!(since.elapsed() < PATIENCE, "the update does not come into force");
+            assert!(since.elapsed() < STEP_TIMEOUT, "the update does not come into force");
             tokio::time::sleep(POLL).await;
         }
     }
@@ -140,7 +140,7 @@ impl Nodes {
             let envelope = user.transaction_of_size(10);
             let since = Instant::now();
             while let Err(error) = broadcast(&self.endpoint(id), [envelope.clone()]).await {
-                assert!(since.elapsed() < PATIENCE, "node {id} does not take an envelope of {channel}: {error:#}");
+                assert!(since.elapsed() < STEP_TIMEOUT, "node {id} does not take an envelope of {channel}: {error:#}");
                 tokio::time::sleep(POLL).await;
             }
             taken.push(envelope);
@@ -158,7 +158,7 @@ impl Nodes {
             let is_level = heights.iter().all(|height| *height == heights[0]);
             same = if is_level && heights == last { same + 1 } else { 0 };
             last = heights;
-            assert!(since.elapsed() < PATIENCE, "{channel}: the nodes do not settle at one height: {last:?}");
+            assert!(since.elapsed() < STEP_TIMEOUT, "{channel}: the nodes do not settle at one height: {last:?}");
             tokio::time::sleep(POLL).await;
         }
         let mut chain: Option<Vec<VerifiedBlock>> = None;
@@ -184,7 +184,7 @@ impl Nodes {
             if found >= envelopes {
                 return chain;
             }
-            assert!(since.elapsed() < PATIENCE, "{channel} has {found} of {envelopes} envelopes");
+            assert!(since.elapsed() < STEP_TIMEOUT, "{channel} has {found} of {envelopes} envelopes");
         }
     }
 
@@ -192,7 +192,7 @@ impl Nodes {
         let since = Instant::now();
         while !self.info(id, channel).is_some_and(|info| is_so(&info)) {
             let info = self.info(id, channel);
-            assert!(since.elapsed() < PATIENCE, "node {id} stays at {info:?}");
+            assert!(since.elapsed() < STEP_TIMEOUT, "node {id} stays at {info:?}");
             tokio::time::sleep(POLL / 10).await;
         }
     }

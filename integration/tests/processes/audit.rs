@@ -14,7 +14,7 @@ use integration::crypto_folder::Person;
 use integration::machine::ports::free_ports;
 use integration::material::{self, Cutting, ORDERER_MSP_ID, PEER_MSP_ID};
 use integration::network::{CHANNEL, Network};
-use integration::site::{PATIENCE, wait_until};
+use integration::site::{STEP_TIMEOUT, wait_until};
 use integration::standalone::StandaloneFrontend;
 use nix::sys::signal::Signal;
 use orderer_node::client::{Endpoint, EnvelopeFactory};
@@ -106,7 +106,7 @@ async fn every_way_of_administration_leaves_its_entry_while_clients_send() {
     }
 
     // A restart repeats none of them.
-    assert!(network.take(3).unwrap().stop(Signal::SIGTERM, PATIENCE).unwrap().success());
+    assert!(network.take(3).unwrap().stop(Signal::SIGTERM, STEP_TIMEOUT).unwrap().success());
     network.start_node(3).unwrap();
     frontend.restart().unwrap();
     network.wait_until_open().await.unwrap();
@@ -122,7 +122,7 @@ async fn every_way_of_administration_leaves_its_entry_while_clients_send() {
 
 async fn osnadmin_is_recorded(network: &Network, address: &str) {
     let (log, identity) = (network.file(1, ADMINISTRATORS), tls_identity());
-    let ask = async |method, path, form| osnadmin(address, Some(&identity), (method, path), form).await;
+    let ask = async |method, path, form| osnadmin(address, Some(&identity), method, path, form).await;
     assert!(ask("GET", "", None).await.starts_with("HTTP/1.1 200"));
     let listed = find(&log, json!({"way": "osnadmin", "action": "list", "answer": {"status": "200"}})).await;
     let (caller, shown) = (&listed["caller"], &listed["caller"]["certificate"]);
@@ -150,7 +150,7 @@ async fn osnadmin_is_recorded(network: &Network, address: &str) {
     assert!(is_like(&entry, &json!({"way": "osnadmin", "update": {"submitter": {"counted": true}}})), "{entry}");
     find(&log, json!({"action": "in-force", "sequence": 1})).await;
 
-    assert_eq!(osnadmin(address, None, ("DELETE", "/testchannel"), None).await, "");
+    assert_eq!(osnadmin(address, None, "DELETE", "/testchannel", None).await, "");
     find(&network.file(1, OTHERS), json!({"way": "osnadmin", "action": "connect", "answer": {"status": "TLS"}})).await;
 }
 
@@ -190,7 +190,8 @@ async fn refused_updates_are_recorded_apart(network: &Network) {
 async fn osnadmin(
     address: &str,
     identity: Option<&TlsIdentity>,
-    (method, path): (&str, &str),
+    method: &str,
+    path: &str,
     form: Option<(&str, Bytes)>,
 ) -> String {
     let body = form.map_or_else(Vec::new, |(name, content)| {
@@ -208,13 +209,13 @@ async fn osnadmin(
     if let Ok(mut stream) = tls::dial(address, tls::client_config(identity, b"http/1.1", trust).unwrap()).await {
         drop(stream.write_all(&[head.as_bytes(), &body[..]].concat()).await);
         drop(stream.flush().await);
-        drop(timeout(PATIENCE, stream.read_to_end(&mut received)).await.unwrap());
+        drop(timeout(STEP_TIMEOUT, stream.read_to_end(&mut received)).await.unwrap());
     }
     String::from_utf8_lossy(&received).into_owned()
 }
 
 fn update(network: &Network, flag: &str, value: &str, signers: &[Person]) -> Bytes {
-    ready(network.genesis(), &["batch-size", flag, value], signers, (&material::user_msp(), PEER_MSP_ID)).unwrap()
+    ready(network.genesis(), &["batch-size", flag, value], signers, &material::user_msp(), PEER_MSP_ID).unwrap()
 }
 
 fn orderer_administrator() -> Person {

@@ -13,7 +13,7 @@ use integration::dev_network::DevNetwork;
 use integration::machine::ports::free_ports;
 use integration::material::{self, Cutting};
 use integration::network::{CHANNEL, Network};
-use integration::site::{NodeId, PATIENCE, in_time, wait_until};
+use integration::site::{NodeId, STEP_TIMEOUT, in_time, wait_until};
 use orderer_node::client::{ClientError, DeliverClient, EnvelopeFactory, Seek};
 use tokio::time::timeout;
 
@@ -67,7 +67,7 @@ async fn updates_made_by_the_tool_take_effect_at_the_same_block_on_all_nodes() {
         let mut stream = reading(&network, id, &stranger, added.number).await;
         // Only a block shows that the node has judged the request before the removal.
         assert_eq!(
-            timeout(PATIENCE, stream.next()).await.unwrap().unwrap().unwrap().header.unwrap().number,
+            timeout(STEP_TIMEOUT, stream.next()).await.unwrap().unwrap().unwrap().header.unwrap().number,
             added.number,
             "node {id}"
         );
@@ -110,7 +110,7 @@ async fn read_until_refused(mut stream: DeliverClient) -> Vec<u64> {
     let mut given = Vec::new();
     in_time("the reader is refused", async {
         loop {
-            match tokio::time::timeout(PATIENCE, stream.next()).await.expect("the reader is refused") {
+            match tokio::time::timeout(STEP_TIMEOUT, stream.next()).await.expect("the reader is refused") {
                 Ok(block) => given.push(block.unwrap().header.unwrap().number),
                 Err(ClientError::Status { status, .. }) if status == "FORBIDDEN" => return given,
                 Err(error) => panic!("{error}"),
@@ -154,7 +154,7 @@ async fn a_node_that_starts_again_gives_nothing_to_an_organization_that_was_remo
     let removed = ["org", "remove", "--application", "Org9"];
     let mut config_block = genesis.to_vec();
     for (sequence, wish, signers) in [(1, &added[..], 1), (2, &removed[..], 2)] {
-        let update = ready(&config_block, wish, &administrators[..signers], (&sender.0, sender.1)).unwrap();
+        let update = ready(&config_block, wish, &administrators[..signers], &sender.0, sender.1).unwrap();
         broadcast(&network.endpoint(1).unwrap(), [update]).await.unwrap();
         for id in network.ids() {
             let is_in_force = async || Ok(network.status(id).await?.channels[0].config_sequence == sequence);
@@ -174,7 +174,7 @@ async fn a_node_that_starts_again_gives_nothing_to_an_organization_that_was_remo
         let Ok(connection) = network.endpoint(2)?.connect().await else { return Ok(false) };
         let opened = DeliverClient::open(&connection, &reader, Seek::from(0)).await;
         let Ok(mut stream) = opened else { return Ok(false) };
-        match timeout(PATIENCE, stream.next()).await.unwrap() {
+        match timeout(STEP_TIMEOUT, stream.next()).await.unwrap() {
             Ok(block) => bail!("a block was given: {:?}", block.and_then(|block| block.header)),
             Err(ClientError::Status { status, .. }) => Ok(status == "FORBIDDEN"),
             Err(_) => Ok(false),

@@ -13,7 +13,7 @@ use integration::machine::loop_disk::LoopDisk;
 use integration::machine::ports::free_ports;
 use integration::material::Cutting;
 use integration::network::Network;
-use integration::site::{NodeId, PATIENCE, wait_until};
+use integration::site::{NodeId, STEP_TIMEOUT, wait_until};
 use integration::skip::say_skipped;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -28,7 +28,8 @@ use super::chains::chain_after;
 async fn a_killed_leader_is_replaced_comes_back_and_votes_again() {
     let (load, plan) = (LoadPlan { rate_per_s: 8, ..LOAD }, three_leaders(LeaderFault::Kill));
     let decision_time = Some(Duration::from_secs(2));
-    let plan = LeaderPlan { rounds: 2, load, gap_max: PATIENCE, gap_median_max: PATIENCE, decision_time, ..plan };
+    let plan =
+        LeaderPlan { rounds: 2, load, gap_max: STEP_TIMEOUT, gap_median_max: STEP_TIMEOUT, decision_time, ..plan };
     print!("{}", leader(&plan).await.unwrap());
 }
 
@@ -141,7 +142,7 @@ async fn a_node_that_missed_a_thousand_blocks_catches_up_in_bounded_memory_while
         message_count_max: 1,
         load: LoadPlan { rate_per_s: 15, ..LOAD },
         resident_bytes_max: 256 << 20,
-        patience: 2 * PATIENCE,
+        timeout: 2 * STEP_TIMEOUT,
     };
     print!("{}", absent(&plan).await.unwrap());
 }
@@ -151,7 +152,7 @@ async fn a_node_that_missed_a_thousand_blocks_catches_up_in_bounded_memory_while
 async fn a_node_that_is_told_to_stop_ends_in_good_order() {
     let mut network = Network::start(&Cutting::default()).await.unwrap();
     let node = network.take(2).unwrap();
-    let status = node.stop(Signal::SIGTERM, PATIENCE).unwrap();
+    let status = node.stop(Signal::SIGTERM, STEP_TIMEOUT).unwrap();
     assert!(status.success(), "{status}");
     assert!(network.log(2).contains("stopping"), "{}", network.log(2));
 }

@@ -38,7 +38,7 @@ async fn clients_of_a_node_whose_certificate_has_ended_are_served_after_the_othe
     let end = SystemTime::now() + Duration::from_secs(5);
     keys.certify(AGED, end);
     let mut network = start(&keys, Vec::new()).await;
-    network.expect_closed_door(AGED);
+    network.expect_unreachable(AGED);
     let mut sent = order(&network, AGED).await;
     tokio::time::sleep(end.duration_since(SystemTime::now()).unwrap_or_default() + Duration::from_secs(1)).await;
     for id in [1, 2, 3, AGED] {
@@ -61,8 +61,7 @@ async fn a_renewed_tls_root_beside_the_old_one_keeps_nobody_out_after_a_restart_
     network.wait_until_open().await.unwrap();
     let administrators = [(material::orderer_administrator_msp(), material::ORDERER_MSP_ID)];
     let sender = (material::user_msp(), material::PEER_MSP_ID);
-    let update =
-        ready(network.genesis(), &["batch-size", "--max-messages", "3"], &administrators, (&sender.0, sender.1));
+    let update = ready(network.genesis(), &["batch-size", "--max-messages", "3"], &administrators, &sender.0, sender.1);
     broadcast(&network.endpoint(1).unwrap(), [update.unwrap()]).await.unwrap();
     for id in network.ids() {
         let is_in_force = async || Ok(network.status(id).await?.channels[0].config_sequence == 1);

@@ -14,7 +14,7 @@ use integration::client::{Load, LoadPlan, Outcome, answer, blocks, broadcast, on
 use integration::folder;
 use integration::material::Cutting;
 use integration::network::Network;
-use integration::site::{NodeId, PATIENCE, wait_until};
+use integration::site::{NodeId, STEP_TIMEOUT, wait_until};
 use nix::sys::signal::Signal;
 use prost::Message as _;
 
@@ -51,7 +51,7 @@ async fn starts_silent(network: &mut Network, id: NodeId) {
 async fn speaks_again(network: &Network, id: NodeId) {
     let (mut delivered, mut is_silent, since) = (0, true, Instant::now());
     while is_silent {
-        assert!(since.elapsed() < 20 * PATIENCE, "node {id} is still silent, at decision {delivered}");
+        assert!(since.elapsed() < 20 * STEP_TIMEOUT, "node {id} is still silent, at decision {delivered}");
         assert!(delivered <= u64::from(2 * LONG_INTERVAL), "node {id} is silent after {delivered} decisions");
         let goes_on = async || {
             let Ok(report) = network.ordering(id).await else { return Ok(false) };
@@ -80,7 +80,7 @@ async fn a_node_is_restored_from_an_older_copy_of_its_blocks_without_its_groups(
     let ids = network.ids();
     let load = Load::start(&network, &ids, LOAD).unwrap();
     network.wait_for_height(RESTORED, 20).await.unwrap();
-    let stopped = network.take(RESTORED).unwrap().stop(Signal::SIGTERM, PATIENCE).unwrap();
+    let stopped = network.take(RESTORED).unwrap().stop(Signal::SIGTERM, STEP_TIMEOUT).unwrap();
     assert!(stopped.success());
     let backup = tempfile::tempdir().unwrap();
     for folder in ["ledger", "joined"] {

@@ -13,7 +13,7 @@ use integration::administration::channel;
 use integration::client::{blocks, broadcast, key_of, occurrences};
 use integration::material::{self, Cutting, ORDERER_MSP_ID};
 use integration::network::Network;
-use integration::site::PATIENCE;
+use integration::site::STEP_TIMEOUT;
 use orderer_node::client::{DeliverClient, Seek};
 use prost::Message as _;
 use tokio::time::timeout;
@@ -69,14 +69,14 @@ async fn a_block_has_a_time_between_sending_and_delivery_that_no_false_or_late_c
     while in_a_row < TIMED_BLOCKS {
         let sent = now();
         broadcast(&endpoint, [network.user().transaction_of_size(200)]).await.unwrap();
-        let block = timeout(PATIENCE, stream.next()).await.unwrap().unwrap().unwrap();
+        let block = timeout(STEP_TIMEOUT, stream.next()).await.unwrap().unwrap().unwrap();
         let span = sent..=now();
         let file = folder.path().join(format!("{height}.block"));
         std::fs::write(&file, block.encode_to_vec()).unwrap();
         height += 1;
         // A node that was held up leaves its clock out for a while.
         if BlockTime::unverified(&signatures(&block)).is_none() {
-            assert!(since.elapsed() < PATIENCE, "no {TIMED_BLOCKS} blocks in a row have a time");
+            assert!(since.elapsed() < STEP_TIMEOUT, "no {TIMED_BLOCKS} blocks in a row have a time");
             in_a_row = 0;
             continue;
         }

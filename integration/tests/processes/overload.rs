@@ -9,7 +9,7 @@ use integration::client::serving::is_probe;
 use integration::client::{Load, LoadPlan, broadcast, one_chain};
 use integration::material::Cutting;
 use integration::network::Network;
-use integration::site::{NodeId, PATIENCE, section};
+use integration::site::{NodeId, STEP_TIMEOUT, section};
 use orderer_node::client::{DeliverClient, Seek};
 
 use super::chains::chain_with;
@@ -92,7 +92,7 @@ async fn send_a_lot(network: &Network, ids: &[NodeId]) {
                 let some: Vec<_> =
                     (sent..count.min(sent + AT_A_TIME)).map(|_| user.transaction_of_size(ENVELOPE_BYTES)).collect();
                 // A node that falls behind sends its clients away until it has caught up.
-                let deadline = Instant::now() + PATIENCE;
+                let deadline = Instant::now() + STEP_TIMEOUT;
                 while let Err(error) = broadcast(&endpoint, some.clone()).await {
                     ensure!(error.to_string().contains("this node is behind") && Instant::now() < deadline, error);
                     tokio::time::sleep(Duration::from_secs(1)).await;

@@ -14,8 +14,10 @@ use integration::binary::orderer;
 use integration::client::{Load, LoadPlan, broadcast};
 use integration::folder;
 use integration::material::{self, Cutting, ORDERER_MSP_ID, PEER_MSP_ID};
-use integration::network::{CHANNEL, Filler, Network, output_of, verify_archive};
-use integration::site::{NodeId, PATIENCE, in_time, wait_until};
+use integration::network::long_chain::Filler;
+use integration::network::pruning::{output_of, verify_archive};
+use integration::network::{CHANNEL, Network};
+use integration::site::{NodeId, STEP_TIMEOUT, in_time, wait_until};
 use orderer_node::client::{ClientError, Content, DeliverClient, Position, Seek};
 use prost::Message as _;
 use tokio::time::timeout;
@@ -210,7 +212,7 @@ async fn change_consenters(network: &Network, config: &Block, number: u64) {
 
 fn update(config_block: &[u8], wish: &[&str]) -> Bytes {
     let administrator = (material::orderer_administrator_msp(), ORDERER_MSP_ID);
-    ready(config_block, wish, &[administrator], (&material::user_msp(), PEER_MSP_ID)).unwrap()
+    ready(config_block, wish, &[administrator], &material::user_msp(), PEER_MSP_ID).unwrap()
 }
 
 /// Orders two blocks and a config update, and puts the prepared blocks behind them. Node 4 ends up stopped, with the
@@ -289,7 +291,7 @@ async fn deliver(network: &Network, id: NodeId, seek: Seek) -> (Vec<Block>, Stri
     let (mut stream, mut blocks) = (DeliverClient::open(&connection, network.user(), seek).await.unwrap(), Vec::new());
     in_time("the range ends", async {
         loop {
-            match timeout(PATIENCE, stream.next()).await.unwrap() {
+            match timeout(STEP_TIMEOUT, stream.next()).await.unwrap() {
                 Ok(Some(block)) => blocks.push(block),
                 Ok(None) => return (blocks, "SUCCESS".to_owned()),
                 Err(ClientError::Status { status, .. }) => return (blocks, status),

@@ -9,8 +9,8 @@ use std::process::Command;
 use integration::binary::{PROGRAMS, programs, workspace};
 use integration::campaign::{UpgradePlan, upgrade};
 use integration::client::LoadPlan;
-use integration::machine::ports::free_ports;
-use integration::network::{alone, temporary_folder};
+use integration::folder::temporary_folder;
+use integration::machine::ports::{alone, free_ports};
 use integration::process::run;
 use integration::skip::say_skipped;
 

@@ -35,9 +35,9 @@ async fn numbers_from_the_future_under_many_names_shut_out_neither_newcomers_nor
     let has_risen = async || Ok(network.log(2).matches("has raised its level").count() == 4);
     wait_until("the nodes have nothing more to ask for", has_risen).await.unwrap();
 
-    let door = NodeDoor::of(&network);
-    assert_eq!(door.ask_as_newcomer(SessionId(u64::MAX)).await.unwrap(), Answer::Stale);
-    let names = stream::iter(0..=CLIENTS_MAX).map(|_| door.ask_as_newcomer(HIGHEST_ADMITTED));
+    let leader = LeaderAccess::of(&network);
+    assert_eq!(leader.ask_as_newcomer(SessionId(u64::MAX)).await.unwrap(), Answer::Stale);
+    let names = stream::iter(0..=CLIENTS_MAX).map(|_| leader.ask_as_newcomer(HIGHEST_ADMITTED));
     // A node welcomes new names about once a second, all that have come together.
     let answers: Vec<Answer> = names.buffer_unordered(24).try_collect().await.unwrap();
     assert!(answers.iter().all(|answer| *answer == Answer::Held), "{answers:?}");
@@ -67,14 +67,14 @@ async fn numbers_from_the_future_under_many_names_shut_out_neither_newcomers_nor
 }
 
 /// How a client that has an orderer's certificate comes to node 1, which leads.
-struct NodeDoor {
+struct LeaderAccess {
     address: String,
     group: OrderingGroup,
     identity: TlsIdentity,
     tls: Arc<ClientConfig>,
 }
 
-impl NodeDoor {
+impl LeaderAccess {
     fn of(network: &Network) -> Self {
         let genesis = Block::decode(network.genesis().clone()).unwrap();
         let group = ordering_group(&ChannelConfig::from_block(&genesis).unwrap()).unwrap();

@@ -10,7 +10,7 @@ use integration::client::{broadcast, key_of, occurrences};
 use integration::dev_network::DevNetwork;
 use integration::machine::ports::free_ports;
 use integration::process::Process;
-use integration::site::{PATIENCE, wait_until};
+use integration::site::{STEP_TIMEOUT, wait_until};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use orderer_node::dev::NodeEntry;
@@ -38,7 +38,7 @@ async fn weighted_nodes_with_a_window_order_and_refuse_one_with_other_settings_b
     stop(fifth).await;
     integration::settings::set(&fifth.config, "BFT.Ordering.Window", 1).unwrap();
     let mut node = start(&fifth.config);
-    let status = node.wait(PATIENCE).unwrap();
+    let status = node.wait(STEP_TIMEOUT).unwrap();
     assert!(!status.success());
     let said = node.log();
     assert!(said.contains("`window` is 1 here and 4 there"), "{said}");
@@ -50,7 +50,7 @@ async fn weighted_nodes_with_a_window_order_and_refuse_one_with_other_settings_b
     wait_until("the new node says why", async || Ok(node.log().contains(why))).await.unwrap();
     let log_of_first = || std::fs::read_to_string(&network.file().nodes[0].log).unwrap();
     wait_until("an old node says why", async || Ok(log_of_first().contains(why))).await.unwrap();
-    node.stop(Signal::SIGTERM, PATIENCE).unwrap();
+    node.stop(Signal::SIGTERM, STEP_TIMEOUT).unwrap();
 
     // Four of the five go on: both heavy nodes and a light one are enough.
     broadcast(&network.endpoint(1).unwrap(), [network.user().transaction_of_size(200)]).await.unwrap();

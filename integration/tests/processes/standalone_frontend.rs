@@ -46,7 +46,7 @@ async fn updates_go_through_it_and_it_judges_by_them_also_after_it_was_killed() 
     let sender = (material::user_msp(), material::PEER_MSP_ID);
     let small = ["batch-size", "--max-messages", "2", "--absolute-bytes", "100000", "--preferred-bytes", "50000"];
     let small = [&small[..], &["--timeout", "60s"]].concat();
-    let update = ready(network.genesis(), &small, &administrators, (&sender.0, sender.1)).unwrap();
+    let update = ready(network.genesis(), &small, &administrators, &sender.0, sender.1).unwrap();
     broadcast(&endpoint, [update]).await.unwrap();
     wait_until("the update is in force", async || Ok(frontend.is_open(1).await)).await.unwrap();
 
@@ -74,7 +74,7 @@ async fn it_goes_with_a_channel_to_its_new_consenters_and_knows_them_after_it_wa
     let administrators = [(material::orderer_administrator_msp(), material::ORDERER_MSP_ID)];
     let sender = (material::user_msp(), material::PEER_MSP_ID);
     let removal = ["consenter", "remove", "--id", "4"];
-    let update = ready(network.genesis(), &removal, &administrators, (&sender.0, sender.1)).unwrap();
+    let update = ready(network.genesis(), &removal, &administrators, &sender.0, sender.1).unwrap();
     broadcast(&endpoint, [update]).await.unwrap();
     // What comes while the channel moves waits, and is refused by nobody.
     broadcast(&endpoint, envelopes()).await.unwrap();
@@ -97,7 +97,7 @@ async fn it_goes_with_a_channel_to_its_new_consenters_and_knows_them_after_it_wa
 async fn a_channel_moves_under_load_between_nodes_without_clients_and_nothing_is_lost() {
     let mut network = Network::prepare(&Cutting::default()).await.unwrap();
     network.set("BFT.EmbeddedFrontend", false).unwrap();
-    network.ids().into_iter().for_each(|id| network.expect_closed_door(id));
+    network.ids().into_iter().for_each(|id| network.expect_unreachable(id));
     network.set("BFT.Sockets.Broadcast", ()).unwrap();
     network.start_all().unwrap();
     let frontend = StandaloneFrontend::start(&network).unwrap();
@@ -119,7 +119,7 @@ async fn a_channel_moves_under_load_between_nodes_without_clients_and_nothing_is
         let administrators = [(material::orderer_administrator_msp(), material::ORDERER_MSP_ID)];
         let sender = (material::user_msp(), material::PEER_MSP_ID);
         let removal = ["consenter", "remove", "--id", "4"];
-        let update = ready(network.genesis(), &removal, &administrators, (&sender.0, sender.1)).unwrap();
+        let update = ready(network.genesis(), &removal, &administrators, &sender.0, sender.1).unwrap();
         broadcast(&endpoint, [update]).await.unwrap();
         wait_until("the channel has moved", async || Ok(frontend.is_open(1).await)).await.unwrap();
         tokio::time::sleep(Duration::from_millis(500)).await;

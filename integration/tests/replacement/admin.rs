@@ -1,7 +1,7 @@
 //! A minimal client for the HTTP endpoints of an orderer.
 
 use anyhow::Context as _;
-use integration::site::PATIENCE;
+use integration::site::STEP_TIMEOUT;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -54,7 +54,7 @@ async fn try_ask(port: u16, head: &str, body: &[u8]) -> anyhow::Result<Answer> {
     stream.write_all(&[head.as_bytes(), body].concat()).await?;
     let mut received = Vec::new();
     // A command behind a step that hangs is answered late.
-    timeout(5 * PATIENCE, stream.read_to_end(&mut received)).await.context("no answer in time")??;
+    timeout(5 * STEP_TIMEOUT, stream.read_to_end(&mut received)).await.context("no answer in time")??;
     let end = received.windows(4).position(|window| window == b"\r\n\r\n").context("a head")?;
     let status = std::str::from_utf8(&received[9..12])?.parse()?;
     let (head, body) = (String::from_utf8_lossy(&received[..end]).into_owned(), received[end + 4..].to_vec());

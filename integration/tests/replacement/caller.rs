@@ -13,7 +13,7 @@ use frontend_shim::identity::signing::SigningIdentity;
 use frontend_shim::links::frame::{EnrolmentProof, Hello, Read, Statement, ToFrontend, ToNode, VERSION};
 use integration::crypto_folder::CryptoFolder;
 use integration::material::ORDERER_MSP_ID;
-use integration::site::PATIENCE;
+use integration::site::STEP_TIMEOUT;
 use prost::Message as _;
 use replica_host::keys::frontend::{Credential, FrontendKey};
 use replica_host::net::framing::{FRAME_BYTES_MAX, Frame, FrameReader};
@@ -105,7 +105,7 @@ impl Call {
     /// If the node has closed the connection, that shows in what is heard.
     pub async fn say(&mut self, frame: Bytes) {
         let saying = async { self.writer.write_all(&frame).await.and(self.writer.flush().await) };
-        drop(timeout(PATIENCE, saying).await.expect("the node reads"));
+        drop(timeout(STEP_TIMEOUT, saying).await.expect("the node reads"));
     }
 
     /// What a frontend hears next, other than that a channel is open. `None` here and below: the connection has ended.
@@ -124,7 +124,7 @@ impl Call {
     }
 
     async fn frame(&mut self) -> Option<Frame> {
-        timeout(PATIENCE, self.reader.read_frame()).await.expect("the node answers or closes").ok()?
+        timeout(STEP_TIMEOUT, self.reader.read_frame()).await.expect("the node answers or closes").ok()?
     }
 }
 

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use integration::client::broadcast;
-use integration::site::PATIENCE;
+use integration::site::STEP_TIMEOUT;
 use orderer_node::client::{Endpoint, EnvelopeFactory};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -58,7 +58,7 @@ async fn keep_sending(
     while !enough.is_cancelled() {
         let (envelope, since) = (user.transaction_of_size(10), Instant::now());
         while let Err(error) = broadcast(&endpoints[at], [envelope.clone()]).await {
-            assert!(since.elapsed() < PATIENCE, "{}: {error:#}", endpoints[at].name());
+            assert!(since.elapsed() < STEP_TIMEOUT, "{}: {error:#}", endpoints[at].name());
             at = (at + 1) % endpoints.len();
             tokio::time::sleep(Duration::from_millis(20).max(pause / 4)).await;
         }

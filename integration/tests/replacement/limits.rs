@@ -28,7 +28,7 @@ use integration::crypto_folder::CryptoFolder;
 use integration::machine::ports::free_ports;
 use integration::material::{self, Cutting};
 use integration::process::tail;
-use integration::site::{PATIENCE, in_time, wait_until};
+use integration::site::{STEP_TIMEOUT, in_time, wait_until};
 use integration::standalone::StandaloneFrontend;
 use replica_host::net::descriptors;
 use replica_host::net::framing::{FRAME_BYTES_MAX, FrameReader};
@@ -165,7 +165,7 @@ async fn a_consenter_comes_in_past_a_thousand_connections_under_a_certificate_of
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_thousand_clients_that_never_finish_their_handshake_keep_nobody_out_of_a_standalone_frontend() {
-    connect_behind_silent_clients(PATIENCE).await;
+    connect_behind_silent_clients(STEP_TIMEOUT).await;
 }
 
 /// They are closed after five seconds, which no setting changes.
@@ -294,7 +294,7 @@ impl Node {
 
     /// A client who comes now has an envelope taken; it may have to try again, as clients do.
     async fn serves(&self) {
-        timeout(PATIENCE, self.0.order(1, 1)).await.expect("an envelope is taken");
+        timeout(STEP_TIMEOUT, self.0.order(1, 1)).await.expect("an envelope is taken");
     }
 
     /// The most resident memory that it has had.
@@ -340,7 +340,7 @@ impl Node {
         let config = tls::server_config(&identity_of(2), &[ALPN_FRONTEND], ClientAuth::Requested).unwrap();
         in_time("the frontend says hello", async {
             loop {
-                let (stream, _) = timeout(PATIENCE, listener.accept()).await.unwrap().unwrap();
+                let (stream, _) = timeout(STEP_TIMEOUT, listener.accept()).await.unwrap().unwrap();
                 if let Ok(mut session) = tls::accept(stream, config.clone()).await
                     && let Ok(Some(first)) = FrameReader::new(&mut session, FRAME_BYTES_MAX).read_frame().await
                     && let Ok(ToNode::Hello(_)) = ToNode::decode(first)
@@ -388,7 +388,7 @@ async fn open(client: &AtomicBroadcastClient, envelope: Bytes) -> Result<Streami
 }
 
 async fn answer(stream: &mut Streaming<Bytes>) -> Result<Status, Code> {
-    let message = timeout(PATIENCE, stream.message()).await.expect("an answer").map_err(|status| status.code())?;
+    let message = timeout(STEP_TIMEOUT, stream.message()).await.expect("an answer").map_err(|status| status.code())?;
     Ok(broadcast_response(message.unwrap()).unwrap().status())
 }
 

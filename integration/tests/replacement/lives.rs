@@ -179,7 +179,7 @@ impl Life {
     async fn bystander_orders(&self) {
         let (msp, msp_id) = self.orderers.keys.user();
         let user = EnvelopeFactory::load(ChannelId::new(BYSTANDER).unwrap(), &msp, msp_id).unwrap();
-        let sent = self.orderers.order_from(&user, self.plan.order[0], (1, 10)).await;
+        let sent = self.orderers.order_from(&user, self.plan.order[0], 1, 10).await;
         for id in 1..=4 {
             let served = blocks(&self.orderers.endpoint(id), &user, 2).await.unwrap();
             let mut verifier = Verifier::from_genesis(&self.orderers.genesis_of(BYSTANDER)).unwrap();

@@ -20,7 +20,7 @@ use integration::crypto_folder::{CryptoFolder, Person};
 use integration::fabric::FabricNetwork;
 use integration::material::Cutting;
 use integration::process::{Process, read_log, tail};
-use integration::site::PATIENCE;
+use integration::site::STEP_TIMEOUT;
 use orderer_node::client::{Endpoint, EnvelopeFactory};
 use replica_host::tls::identity::TlsIdentity;
 
@@ -58,7 +58,7 @@ pub struct Orderers {
     sample_file: PathBuf,
     is_checked_before_steps: bool,
     /// The nodes that shut ordinary clients out on purpose.
-    closed_doors: BTreeSet<u16>,
+    unreachable_nodes: BTreeSet<u16>,
     processes: BTreeMap<u16, Process>,
     place: Place,
 }
@@ -99,7 +99,7 @@ impl Orderers {
         let since = Instant::now();
         while get(self.operations(id), "/readyz?all").await.status != 200 {
             let why = get(self.operations(id), "/readyz?all").await.text();
-            assert!(since.elapsed() < PATIENCE, "orderer {id}: {why}");
+            assert!(since.elapsed() < STEP_TIMEOUT, "orderer {id}: {why}");
             tokio::time::sleep(POLL).await;
         }
     }
@@ -107,7 +107,7 @@ impl Orderers {
     pub async fn wait_until_not_ready(&self, id: u16) {
         let since = Instant::now();
         while get(self.operations(id), "/readyz").await.status == 200 {
-            assert!(since.elapsed() < PATIENCE, "orderer {id} stays ready");
+            assert!(since.elapsed() < STEP_TIMEOUT, "orderer {id} stays ready");
             tokio::time::sleep(POLL).await;
         }
     }
@@ -120,7 +120,7 @@ impl Orderers {
             if page.text().contains(words) {
                 return page.status;
             }
-            assert!(since.elapsed() < PATIENCE, "orderer {id}: no {words:?} in\n{}", page.text());
+            assert!(since.elapsed() < STEP_TIMEOUT, "orderer {id}: no {words:?} in\n{}", page.text());
             tokio::time::sleep(POLL).await;
         }
     }
@@ -182,7 +182,7 @@ impl Orderers {
             if info["consensusRelation"] == relation && info["status"] == status {
                 return;
             }
-            assert!(since.elapsed() < PATIENCE, "orderer {id} stays at {info}\n{}", tail(&self.said(id), 30));
+            assert!(since.elapsed() < STEP_TIMEOUT, "orderer {id} stays at {info}\n{}", tail(&self.said(id), 30));
             tokio::time::sleep(POLL).await;
         }
     }

@@ -18,7 +18,7 @@ use fabric_proto::etcdraft::{ConfigMetadata, Consenter, Options};
 use fabric_proto::orderer::ConsensusType;
 use integration::client::answer;
 use integration::material::{self, Cutting};
-use integration::site::{PATIENCE, in_time, wait_until};
+use integration::site::{STEP_TIMEOUT, in_time, wait_until};
 use orderer_node::client::{ClientError, DeliverClient, EnvelopeFactory, Seek};
 use prost::Message as _;
 
@@ -209,7 +209,7 @@ async fn end_of(mut stream: DeliverClient) -> (usize, String) {
     let mut blocks = 0;
     in_time("the stream ends", async {
         loop {
-            match tokio::time::timeout(PATIENCE, stream.next()).await.expect("the stream should end") {
+            match tokio::time::timeout(STEP_TIMEOUT, stream.next()).await.expect("the stream should end") {
                 Ok(Some(_)) => blocks += 1,
                 Err(ClientError::Status { status, .. }) => return (blocks, status),
                 other => panic!("{other:?}"),

@@ -12,9 +12,16 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use integration::binary::{programs, workspace};
-use integration::site::{PATIENCE, wait_until};
+use integration::site::{STEP_TIMEOUT, wait_until};
 
 use crate::orderers::{CHANNEL, Orderers};
+
+/// Where the manual shows a command: a page under `docs`, and the name of a code block on it.
+#[derive(Clone, Copy)]
+struct DocumentedCommand {
+    page: &'static str,
+    block: &'static str,
+}
 
 /// A command of the manual that runs for one node. It is killed when this is dropped.
 struct Running {
@@ -26,8 +33,9 @@ struct Running {
 }
 
 impl Running {
-    /// Executes the block of this name on a page, with `options` at its end.
-    fn start(orderers: &Orderers, (page, block): (&str, &str), id: u16, options: &str) -> Self {
+    /// Executes the code block of `command`, with `options` at its end.
+    fn start(orderers: &Orderers, command: DocumentedCommand, id: u16, options: &str) -> Self {
+        let DocumentedCommand { page, block } = command;
         let page = fs::read_to_string(workspace().join("docs").join(page)).unwrap();
         let (_, rest) = page.split_once(&format!("<!-- executed by a test: {block} -->\n```sh\n")).unwrap();
         let line = rest.split_once("\n```").unwrap().0.replace("mychannel", CHANNEL);
@@ -94,7 +102,7 @@ async fn outcomes(orderers: &mut Orderers, mut commands: Vec<Running>) -> Vec<(b
         if ends.contains(&Some(false)) || !ends.contains(&None) {
             return ends.iter().map(|end| *end != Some(false)).zip(printed).collect();
         }
-        assert!(since.elapsed() < 2 * PATIENCE, "{}", printed.collect::<Vec<_>>().join("\n---\n"));
+        assert!(since.elapsed() < 2 * STEP_TIMEOUT, "{}", printed.collect::<Vec<_>>().join("\n---\n"));
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }

@@ -18,9 +18,9 @@ use integration::administration;
 use integration::binary::frontend_shim;
 use integration::client::{answer, blocks, broadcast};
 use integration::crypto_folder::CryptoFolder;
+use integration::folder::temporary_folder;
 use integration::machine::ports::free_ports;
 use integration::material::{self, Cutting};
-use integration::network::temporary_folder;
 use integration::site::{in_time, wait_until};
 use integration::standalone::StandaloneFrontend;
 use orderer_node::client::EnvelopeFactory;
@@ -245,7 +245,7 @@ impl Network {
         let number = orderers.blocks(1).await.unwrap().len() as u64;
         let signers = [orderers.keys.orderer_administrator(), (guests.orderer_administrator().0, GUESTS)];
         let (config, (user, msp_id)) = (orderers.config_block(1).await.unwrap(), orderers.keys.user());
-        let update = administration::ready(&config, wish, &signers, (&user, msp_id)).unwrap();
+        let update = administration::ready(&config, wish, &signers, &user, msp_id).unwrap();
         broadcast(&orderers.endpoint(1), [update]).await.unwrap();
         // Streams of Deliver may end when the channel moves.
         let is_served = async || Ok(orderers.config_block(1).await.is_some_and(|newest| newest != config));
@@ -255,7 +255,7 @@ impl Network {
 
     async fn order_block(&self, channel: &str, number: u64) {
         let user = material::user(channel).unwrap();
-        self.orderers.order_from(&user, 1, (1, 10)).await;
+        self.orderers.order_from(&user, 1, 1, 10).await;
         blocks(&self.orderers.endpoint(1), &user, number + 1).await.unwrap();
     }
 }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use frontend_shim::api::client::AtomicBroadcastClient;
 use integration::client::broadcast;
 use integration::process::tail;
-use integration::site::{PATIENCE, wait_until};
+use integration::site::{STEP_TIMEOUT, wait_until};
 use integration::skip::say_skipped;
 use orderer_node::client::{DeliverClient, Seek};
 use tokio::net::UdpSocket;
@@ -30,7 +30,7 @@ async fn bounds_on_clients_and_a_statsd_server_are_taken_from_the_environment() 
         ("ORDERER_METRICS_STATSD_WRITEINTERVAL", "200ms"),
         ("ORDERER_METRICS_STATSD_PREFIX", "net"),
     ];
-    orderers.expect_closed_door(1..=4);
+    orderers.expect_unreachable(1..=4);
     orderers.restart_with(&settings).await;
     for id in 1..=4 {
         assert_eq!(join(orderers.admin(id), &orderers.genesis).await.status, 201);
@@ -41,7 +41,7 @@ async fn bounds_on_clients_and_a_statsd_server_are_taken_from_the_environment() 
         |count: usize, bytes| (0..count).map(move |_| bytes).map(|bytes| orderers.user.transaction_of_size(bytes));
     let since = Instant::now();
     while broadcast(&endpoint, envelopes(1, 10)).await.is_err() {
-        assert!(since.elapsed() < PATIENCE, "{}", tail(&orderers.said(1), 20));
+        assert!(since.elapsed() < STEP_TIMEOUT, "{}", tail(&orderers.said(1), 20));
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
     assert!(broadcast(&orderers.endpoint(1), envelopes(1, 10)).await.is_err(), "without a certificate");
@@ -56,13 +56,14 @@ async fn bounds_on_clients_and_a_statsd_server_are_taken_from_the_environment() 
 
     let (since, mut buffer) = (Instant::now(), [0; 65_536]);
     loop {
-        let received = tokio::time::timeout(PATIENCE, statsd.recv(&mut buffer)).await.expect("metrics come").unwrap();
+        let received =
+            tokio::time::timeout(STEP_TIMEOUT, statsd.recv(&mut buffer)).await.expect("metrics come").unwrap();
         let text = String::from_utf8_lossy(&buffer[..received]);
         let mut lines = text.lines();
         if lines.any(|line| line.starts_with("net.ledger.blockchain_height.testchannel:") && line.ends_with("|g")) {
             break;
         }
-        assert!(since.elapsed() < PATIENCE, "{text}");
+        assert!(since.elapsed() < STEP_TIMEOUT, "{text}");
     }
     // A node names every variable that it does not know or ignores.
     let said = orderers.said(1);
@@ -135,7 +136,7 @@ async fn a_reader_above_the_operators_limit_is_refused_and_counted() {
     let mut readers = Vec::new();
     for is_served in [true, true, false] {
         let mut reader = DeliverClient::open(&connection, &orderers.user, Seek::from(0)).await.unwrap();
-        let first = tokio::time::timeout(PATIENCE, reader.next()).await.unwrap();
+        let first = tokio::time::timeout(STEP_TIMEOUT, reader.next()).await.unwrap();
         assert_eq!(first.is_ok(), is_served, "{first:?}");
         readers.push(reader);
     }
@@ -173,7 +174,7 @@ async fn a_lone_node_names_the_setting_that_keeps_it_from_sending_a_block() {
     let warns = async || orderers.section(1, "warnings").await.to_string().contains(remedy);
     assert!(!warns().await);
 
-    orderers.order_from(&orderers.user, 1, (1, 30_000)).await;
+    orderers.order_from(&orderers.user, 1, 1, 30_000).await;
     let is_refused = async || Ok(orderers.blocks(1).await.is_none() && warns().await);
     wait_until("it warns of the block", is_refused).await.unwrap();
     assert_eq!(orderers.wait_for_page(1, "/readyz?all", remedy).await, 503);
@@ -195,7 +196,7 @@ async fn a_node_warns_of_a_block_that_it_may_not_send_and_of_checkpoints_that_no
     orderers.wait_for_page(1, "/metrics", "ordering_warnings 0").await;
     let warns = async |words: &str| orderers.section(1, "warnings").await.to_string().contains(words);
 
-    orderers.order_from(&orderers.user, 1, (1, size_max + 5_000)).await;
+    orderers.order_from(&orderers.user, 1, 1, size_max + 5_000).await;
     let remedy = "raise General.MaxSendMsgSize above that";
     let is_refused = async || Ok(orderers.blocks(1).await.is_none() && warns(remedy).await);
     wait_until("it warns of the block", is_refused).await.unwrap();

@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use integration::bench::{TargetsTable, Unit};
 use integration::binary;
-use integration::network::alone;
+use integration::machine::ports::alone;
 use skips::deadline::InTime as _;
 
 #[test]

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use fabric_proto::common::Status;
 use integration::dev_network::DevNetwork;
 use integration::machine::ports::free_ports;
-use integration::site::PATIENCE;
+use integration::site::STEP_TIMEOUT;
 use orderer_node::client::{BroadcastClient, DeliverClient, Endpoint, Seek};
 use tokio::time::timeout;
 
@@ -39,14 +39,14 @@ async fn a_network_orders_over_emulated_distances() {
     assert!(slow >= FAR && fast < FAR, "{slow:?} from afar, {fast:?} beside it");
 
     // An envelope goes there, the nodes vote twice, and the block comes back.
-    let door = Endpoint::tls(&frontend.address, &frontend.tls_ca, None).unwrap();
-    let connection = door.connect().await.unwrap();
+    let endpoint = Endpoint::tls(&frontend.address, &frontend.tls_ca, None).unwrap();
+    let connection = endpoint.connect().await.unwrap();
     let mut blocks = DeliverClient::open(&connection, network.user(), Seek::from(1)).await.unwrap();
     let sender = BroadcastClient::open(&connection);
     for number in 1..=3 {
         let since = Instant::now();
         let answer = sender.submit(network.user().transaction(&[number; 40])).await.unwrap();
-        let block = timeout(PATIENCE, blocks.next()).await.unwrap().unwrap().unwrap();
+        let block = timeout(STEP_TIMEOUT, blocks.next()).await.unwrap().unwrap().unwrap();
         assert_eq!(block.entries().len(), 1);
         assert!(since.elapsed() >= FAR, "{:?}", since.elapsed());
         assert_eq!(answer.answer().await.unwrap().status, Status::Success);
@@ -61,13 +61,13 @@ async fn question(network: &DevNetwork, address: &str, is_enough: fn(u32, Durati
     let authority = &network.file().nodes[0].tls_ca;
     let connection = Endpoint::tls(address, authority, None).unwrap().connect().await.unwrap();
     let mut blocks = DeliverClient::open(&connection, network.user(), Seek::range(0, 0)).await.unwrap();
-    timeout(PATIENCE, blocks.next()).await.unwrap().unwrap();
+    timeout(STEP_TIMEOUT, blocks.next()).await.unwrap().unwrap();
     let (began, mut answers, mut quickest) = (Instant::now(), 0, Duration::MAX);
     while !is_enough(answers, quickest) && began.elapsed() < Duration::from_secs(60) {
         let since = Instant::now();
-        while timeout(PATIENCE, blocks.next()).await.unwrap().unwrap().is_some() {}
+        while timeout(STEP_TIMEOUT, blocks.next()).await.unwrap().unwrap().is_some() {}
         blocks.seek(Seek::range(0, 0)).await.unwrap();
-        assert!(timeout(PATIENCE, blocks.next()).await.unwrap().unwrap().is_some());
+        assert!(timeout(STEP_TIMEOUT, blocks.next()).await.unwrap().unwrap().is_some());
         quickest = quickest.min(since.elapsed());
         answers += 1;
     }

@@ -1,6 +1,6 @@
 //! The HTML page of `bench lan`.
 
-use super::{LanReport, SigningPoint, ThroughputPoint};
+use super::report::{LanReport, SigningPoint, ThroughputPoint};
 use crate::page::{Axis, Bound, Chart, Page, Section, Series};
 
 /// Figures 6.12 and 6.13.

@@ -16,8 +16,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
 
+use super::load::{Load, MEMBERS};
 use super::measure::{Clients, TIMEOUT};
-use super::{Load, MEMBERS, Row};
+use super::row::Row;
 use crate::bench::args::LibraryArgs;
 use crate::bench::console::progress;
 use crate::bench::network::FOLDER_PREFIX;

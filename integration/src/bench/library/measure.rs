@@ -12,7 +12,7 @@ use std::time::{Duration, Instant, SystemTime};
 use anyhow::{Context as _, ensure};
 use tokio::time::sleep;
 
-use super::Load;
+use super::load::Load;
 use crate::loadgen::usage::{Usage, machine_busy};
 use crate::process::{Process, read_log};
 

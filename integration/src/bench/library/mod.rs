@@ -17,49 +17,22 @@
 //! enough, and smaller batches raise the cost.
 
 mod bft_smart;
+mod load;
 mod measure;
 pub(super) mod ours;
+mod row;
 
 use std::collections::BTreeSet;
 
 use clap::ValueEnum as _;
 
 use self::bft_smart::{BftSmart, Configuration};
-use self::measure::Figures;
+use self::load::Load;
+use self::row::Row;
 use super::args::{LibraryArgs, LibraryLoad};
 use super::console::{columns, number, print};
 use super::machine::MachineFacts;
 use super::table::Goal;
-
-/// What the clients do. Each sends its next operation as soon as it has a result.
-#[derive(Clone, Copy, Debug)]
-struct Load {
-    name: LibraryLoad,
-    /// Of a request, and of its reply.
-    bytes: usize,
-    clients: usize,
-    /// Operations that each client has in flight.
-    in_flight: usize,
-    is_query: bool,
-}
-
-/// One line of the table.
-struct Row {
-    load: LibraryLoad,
-    system: &'static str,
-    figures: anyhow::Result<Figures>,
-}
-
-impl Row {
-    /// A row of BFT-SMaRt, once for each of our loads that is compared with it.
-    fn for_each_of(&self, loads: &[Load]) -> impl Iterator<Item = Self> {
-        loads.iter().filter(|load| Load::theirs(load.name) == self.load).map(|load| Self {
-            load: load.name,
-            system: self.system,
-            figures: self.figures.as_ref().copied().map_err(|error| anyhow::anyhow!("{error:#}")),
-        })
-    }
-}
 
 /// Prints the table. Returns whether everything was measured, and every ratio meets the target.
 pub(super) async fn run(args: &LibraryArgs) -> anyhow::Result<bool> {
@@ -131,54 +104,6 @@ fn table(rows: &[Row]) -> (String, bool) {
     (columns(&lines) + &failures, is_met)
 }
 
-impl Load {
-    const fn new(name: LibraryLoad, waiting_clients: usize) -> Self {
-        use LibraryLoad::{
-            Pipelined0, Pipelined1024, Query0, Query1024, Shared0, Shared1024, SharedQuery0, SharedQuery1024, Waiting0,
-            Waiting1024,
-        };
-        let bytes = if matches!(name, Pipelined0 | Waiting0 | Shared0 | Query0 | SharedQuery0) { 0 } else { 1024 };
-        let (clients, in_flight) = match name {
-            Pipelined0 | Pipelined1024 => (4, 250),
-            Waiting0 | Waiting1024 | Query0 | Query1024 => (waiting_clients, 1),
-            Shared0 | Shared1024 | SharedQuery0 | SharedQuery1024 => (1, waiting_clients),
-        };
-        let is_query = matches!(name, Query0 | Query1024 | SharedQuery0 | SharedQuery1024);
-        Self { name, bytes, clients, in_flight, is_query }
-    }
-
-    /// The load that does the same with BFT-SMaRt, whose proxy serves one waiting thread at a time.
-    const fn theirs(name: LibraryLoad) -> LibraryLoad {
-        match name {
-            LibraryLoad::Shared0 => LibraryLoad::Waiting0,
-            LibraryLoad::Shared1024 => LibraryLoad::Waiting1024,
-            LibraryLoad::SharedQuery0 => LibraryLoad::Query0,
-            LibraryLoad::SharedQuery1024 => LibraryLoad::Query1024,
-            same => same,
-        }
-    }
-
-    /// A client records one of so many results. Recording all of a pipeline would cost more than our members do.
-    const fn results_per_record(&self) -> usize {
-        if self.in_flight > 1 { 16 } else { 1 }
-    }
-}
-
-impl std::fmt::Display for Load {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let Self { bytes, clients, in_flight, is_query, .. } = self;
-        let kind = if *is_query { "reads without ordering" } else { "ordered operations" };
-        let theirs = Self::theirs(self.name);
-        if theirs != self.name {
-            let tasks = format!("{in_flight} tasks that share one client and wait for one result each");
-            return write!(f, "{kind}, {bytes} B each way, {tasks}; for BFT-SMaRt this is the run of {theirs}");
-        }
-        write!(f, "{kind}, {bytes} B each way, {clients} clients with {in_flight} in flight each")
-    }
-}
-
-const MEMBERS: u16 = 4;
-
 /// BFT-SMaRt's processor time, divided by ours.
 const GOAL: Goal = Goal::AtLeast(4.0);
 
@@ -187,6 +112,7 @@ const PUBLISHED: &str = "published for BFT-SMaRt: 83,000 ops/s of 0 B and 16,000
 
 #[cfg(test)]
 mod tests {
+    use super::measure::Figures;
     use super::*;
 
     fn row(load: LibraryLoad, system: &'static str, cpu_us: f64) -> Row {

@@ -13,8 +13,9 @@ use replicated_service::{
 };
 use tokio::task::JoinSet;
 
+use super::load::{Load, MEMBERS};
 use super::measure::{Clients, now_ms};
-use super::{Load, MEMBERS, Row};
+use super::row::Row;
 use crate::bench::args::{LibraryArgs, LibraryClientsArgs, LibraryMemberArgs};
 use crate::bench::console::progress;
 use crate::bench::network::FOLDER_PREFIX;
@@ -102,7 +103,7 @@ pub(in crate::bench) async fn load(args: &LibraryClientsArgs) -> anyhow::Result<
     let (records, mut tasks) = (Arc::new(Mutex::new(BufWriter::new(File::create(RECORDS)?))), JoinSet::new());
     for (number, client) in clients.into_iter().enumerate() {
         for place in 0..load.in_flight {
-            tasks.spawn(repeat(client.clone(), load, (number, place), Arc::clone(&records)));
+            tasks.spawn(repeat(client.clone(), load, number, place, Arc::clone(&records)));
         }
     }
     loop {
@@ -117,7 +118,8 @@ pub(in crate::bench) async fn load(args: &LibraryClientsArgs) -> anyhow::Result<
 async fn repeat(
     client: Client,
     load: Load,
-    (number, place): (usize, usize),
+    number: usize,
+    place: usize,
     records: Arc<Mutex<BufWriter<File>>>,
 ) -> anyhow::Result<()> {
     let request = noise(load.bytes);

@@ -11,7 +11,7 @@ use fabric_proto::ChannelId;
 use frontend_shim::identity::signing::{SigningIdentity, SigningKey};
 use orderer_node::client::EnvelopeFactory;
 
-use super::Target;
+use super::target::Target;
 use crate::loadgen::result_files::{read_json, write_json};
 
 /// Who signs, and what.
@@ -36,7 +36,7 @@ pub(in crate::bench) enum Data {
 impl Crowd {
     /// Writes `count` envelopes for the target's first channel into `folder`, of which so many at least are for the
     /// warm-up. Gives the file.
-    pub(super) fn write(self, target: &Target, folder: &Path, (count, warmup): (u64, u64)) -> anyhow::Result<PathBuf> {
+    pub(super) fn write(self, target: &Target, folder: &Path, count: u64, warmup: u64) -> anyhow::Result<PathBuf> {
         let channel = ChannelId::new(target.channels.first().context("a load without a channel")?)?;
         let maker = Maker::new(self, target, &channel, folder)?;
         let threads = thread::available_parallelism().map_or(1, usize::from);

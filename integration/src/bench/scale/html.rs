@@ -1,6 +1,6 @@
 //! The HTML page of `bench scale`.
 
-use super::{Curve, ScaleReport, describe};
+use super::report::{Curve, ScaleReport, describe};
 use crate::page::{Axis, Bound, Chart, Page, Part, Section, Series};
 
 /// The curves, each with its line.

@@ -16,8 +16,9 @@ use crate::bench::machine::MachineFacts;
 use crate::client::{Load, LoadPlan};
 use crate::loadgen::usage::{Usage, mib};
 use crate::material::Cutting;
-use crate::network::{Filler, Network};
-use crate::site::{NodeId, PATIENCE};
+use crate::network::Network;
+use crate::network::long_chain::Filler;
+use crate::site::{NodeId, STEP_TIMEOUT};
 
 /// What a ledger of one length costs a node that starts.
 struct Costs {
@@ -39,7 +40,7 @@ pub(in crate::bench) async fn run(args: &PruningArgs) -> anyhow::Result<bool> {
     );
     let mut network = Network::prepare(&Cutting { message_count_max: 100, ..Cutting::default() }).await?;
     let table = measure(&mut network, args).await;
-    print(network.judged(table)?)?;
+    print(network.keep_on_error(table)?)?;
     Ok(true)
 }
 
@@ -110,11 +111,11 @@ async fn cpu_per_envelope(network: &Network, args: &PruningArgs) -> anyhow::Resu
 /// The time from the start of the process until it takes envelopes.
 async fn restart(network: &mut Network) -> anyhow::Result<Duration> {
     tokio::time::sleep(STARTS_APART).await;
-    network.take(MEASURED)?.stop(Signal::SIGTERM, PATIENCE)?;
+    network.take(MEASURED)?.stop(Signal::SIGTERM, STEP_TIMEOUT)?;
     let since = Instant::now();
     network.start_node(MEASURED)?;
     while !network.is_open(MEASURED).await {
-        ensure!(since.elapsed() < PATIENCE, "node {MEASURED} does not open the channel");
+        ensure!(since.elapsed() < STEP_TIMEOUT, "node {MEASURED} does not open the channel");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     Ok(since.elapsed())

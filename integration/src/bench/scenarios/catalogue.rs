@@ -10,7 +10,7 @@ use super::measures::{
     BUSY_SHARE, BYTE_RATE, COST, DISK, FRONTEND_COST, GROWTH, HASHES, MEMORY, Measure, P50, P99, RATE, RECEIVERS_SHARE,
     SERIAL, VERIFICATION_GROWTH, WAITING,
 };
-use super::{Figure, Scenario, System};
+use super::scenario::{Figure, Scenario, System};
 use crate::bench::load::{Content, Crowd, Data, Extent, LoadPlan, Pace};
 use crate::bench::network::NetworkPlan;
 use crate::bench::stock::StockKind::{Etcdraft, SmartBft};

@@ -19,7 +19,7 @@ pub(super) struct IdleLeader {
     /// When the pause ends. None before the load.
     due: Option<Instant>,
     leads_since: Option<Instant>,
-    reigns: Vec<Duration>,
+    tenures: Vec<Duration>,
     claims: u64,
     decoys: u64,
     decoys_ordered: usize,
@@ -31,7 +31,7 @@ impl Tactic for IdleLeader {
     fn act(&mut self, member: &mut Member) -> anyhow::Result<()> {
         let (now, leads) = (Instant::now(), member.core.leader() == member.links.me);
         if !leads {
-            self.reigns.extend(self.leads_since.take().map(|since| now - since));
+            self.tenures.extend(self.leads_since.take().map(|since| now - since));
         } else if self.leads_since.is_none() {
             (self.leads_since, self.due) = (Some(now), Some(now + PAUSE));
         }
@@ -63,7 +63,7 @@ impl Tactic for IdleLeader {
     fn prove(&self, _: &Member, figures: &mut Figures) -> anyhow::Result<()> {
         let Self { claims, decoys, decoys_ordered, others_ordered, .. } = *self;
         figures.note("false STATUS sent", claims.to_string());
-        figures.note_times("deposed after", &self.reigns);
+        figures.note_times("deposed after", &self.tenures);
         figures.note(
             "ordered under its lead",
             format!("{decoys_ordered} of {decoys} decoys, {others_ordered} other requests"),

@@ -9,7 +9,8 @@ use serde_json::json;
 
 use super::Peer;
 use crate::crypto_folder::Person;
-use crate::fabric::{Chaincode, output_of, run};
+use crate::fabric::chaincode::Chaincode;
+use crate::fabric::program::{output_of, run};
 use crate::site::wait_until;
 
 impl Peer {

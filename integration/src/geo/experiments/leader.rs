@@ -2,12 +2,11 @@
 
 use serde_json::json;
 
-use super::Conditions;
+use super::conditions::Conditions;
 use super::measured::{Measured, measure};
-use crate::geo::args::sites;
 use crate::geo::deployment::{Deployment, Pattern};
 use crate::geo::finding::{Finding, distributions};
-use crate::geo::matrix::Matrix;
+use crate::geo::matrix::{Matrix, sites};
 use crate::geo::stats::pair;
 use crate::page::Table;
 

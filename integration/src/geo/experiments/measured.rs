@@ -3,12 +3,12 @@
 use anyhow::Context as _;
 use serde_json::{Value, json};
 
-use super::Conditions;
+use super::conditions::Conditions;
 use crate::geo::deployment::Deployment;
 use crate::geo::floor::floor;
 use crate::geo::matrix::{Matrix, Site};
 use crate::geo::stats::{p50, percent_above, percentile};
-use crate::geo::world::{self, Engine, Load, Setup, Weather};
+use crate::geo::world::{self, Engine, LinkQuality, Load, Setup};
 
 /// What was measured of a group, client by client.
 #[derive(Clone, Debug)]
@@ -40,12 +40,15 @@ pub fn measure(
         Setup { engine, cost: conditions.cost, ..Setup::calm(matrix.clone(), deployment.clone(), clients.to_vec()) };
     let Load::Turns(every) = calm.load else { anyhow::bail!("a calm world takes turns") };
     let windy = Setup {
-        weather: conditions.weather,
+        link_quality: conditions.link_quality,
         lasts: calm.warm_up + every * conditions.requests,
         seed: conditions.seed,
         ..calm.clone()
     };
-    let calm = Setup { weather: Weather { is_directed: conditions.weather.is_directed, ..Weather::CALM }, ..calm };
+    let calm = Setup {
+        link_quality: LinkQuality { is_directed: conditions.link_quality.is_directed, ..LinkQuality::CALM },
+        ..calm
+    };
     let medians = world::run(&calm)?.latencies.iter().map(|latencies| p50(latencies)).collect();
     Ok(Measured {
         clients: clients.iter().map(|client| matrix.name(*client).to_owned()).collect(),

@@ -6,12 +6,11 @@ use std::time::Duration;
 use anyhow::Context as _;
 use serde_json::json;
 
-use super::Conditions;
-use crate::geo::args::sites;
+use super::conditions::Conditions;
 use crate::geo::deployment::{Deployment, Pattern};
 use crate::geo::finding::{Finding, distributions};
 use crate::geo::floor::floor;
-use crate::geo::matrix::{Matrix, RoundTrip};
+use crate::geo::matrix::{Matrix, RoundTrip, sites};
 use crate::geo::stats::{p50, percent_above, percentile};
 use crate::geo::world::{self, Bodies, Load, Setup};
 use crate::page::Table;

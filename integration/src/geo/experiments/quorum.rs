@@ -2,12 +2,11 @@
 //!
 //! The spare replica gains more here than in the thesis, because Virginia is near every other site.
 
-use super::Conditions;
+use super::conditions::Conditions;
 use super::variants::{Variant, compare};
-use crate::geo::args::sites;
 use crate::geo::deployment::{Deployment, Pattern, Replies};
 use crate::geo::finding::Finding;
-use crate::geo::matrix::Matrix;
+use crate::geo::matrix::{Matrix, sites};
 
 pub fn run(conditions: &Conditions) -> anyhow::Result<Finding> {
     let matrix = Matrix::table_5_7();

@@ -1,11 +1,10 @@
 //! Fewer replies (thesis, section 5.2.3, table 5.3).
 
-use super::Conditions;
+use super::conditions::Conditions;
 use super::variants::{Variant, compare};
-use crate::geo::args::sites;
 use crate::geo::deployment::{Deployment, Pattern, Replies};
 use crate::geo::finding::Finding;
-use crate::geo::matrix::Matrix;
+use crate::geo::matrix::{Matrix, sites};
 
 pub fn run(conditions: &Conditions) -> anyhow::Result<Finding> {
     let matrix = Matrix::table_5_7();

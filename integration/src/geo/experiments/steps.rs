@@ -2,12 +2,11 @@
 //!
 //! As in the thesis, tentative execution gains more than fast execution, which waits for the slowest replica.
 
-use super::Conditions;
+use super::conditions::Conditions;
 use super::variants::{Variant, compare};
-use crate::geo::args::sites;
 use crate::geo::deployment::{Deployment, Pattern};
 use crate::geo::finding::Finding;
-use crate::geo::matrix::Matrix;
+use crate::geo::matrix::{Matrix, sites};
 
 /// Each pattern, and by how much it was quicker than the first.
 const PATTERNS: [(Pattern, Option<(u32, u32)>); 5] = [

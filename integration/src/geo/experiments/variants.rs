@@ -5,7 +5,7 @@
 
 use serde_json::{Value, json};
 
-use super::Conditions;
+use super::conditions::Conditions;
 use super::measured::{Measured, measure};
 use crate::geo::deployment::Deployment;
 use crate::geo::finding::{Finding, distributions};

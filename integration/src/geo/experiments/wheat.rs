@@ -6,13 +6,12 @@
 
 use serde_json::json;
 
-use super::Conditions;
+use super::conditions::Conditions;
 use super::measured::{Measured, measure};
-use crate::geo::args::sites;
 use crate::geo::deployment::{Deployment, Pattern};
 use crate::geo::finding::{Finding, distributions};
 use crate::geo::floor::mean;
-use crate::geo::matrix::Matrix;
+use crate::geo::matrix::{Matrix, sites};
 use crate::geo::stats::{p50, pair, percent_above};
 use crate::page::Table;
 

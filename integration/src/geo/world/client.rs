@@ -16,13 +16,13 @@ use crate::geo::floor::Scale;
 /// When a client accepts a block as final.
 #[derive(Clone, Debug)]
 pub(super) struct Rule {
-    enough: Enough,
+    enough: ReplyThreshold,
     /// The number of signatures that BlockValidation also requires.
     signatures: usize,
 }
 
 #[derive(Clone, Debug)]
-enum Enough {
+enum ReplyThreshold {
     /// A quorum of the view.
     Quorum(View),
     /// Replies of this weight.
@@ -59,22 +59,22 @@ impl Rule {
     /// The rule for the clients of a deployment. Without a view its replicas are counters.
     pub fn of(deployment: &Deployment, view: Option<View>) -> Self {
         let enough = match (deployment.pattern, deployment.replies, view) {
-            (Pattern::Speculative, ..) => Enough::Heads(deployment.n()),
-            (_, Replies::Heads(heads), _) => Enough::Heads(heads),
-            (_, Replies::Quorum, Some(view)) => Enough::Quorum(view),
-            (_, Replies::Quorum, None) => Enough::Weight(Scale::of(deployment)),
+            (Pattern::Speculative, ..) => ReplyThreshold::Heads(deployment.n()),
+            (_, Replies::Heads(heads), _) => ReplyThreshold::Heads(heads),
+            (_, Replies::Quorum, Some(view)) => ReplyThreshold::Quorum(view),
+            (_, Replies::Quorum, None) => ReplyThreshold::Weight(Scale::of(deployment)),
         };
         Self { enough, signatures: deployment.signatures }
     }
 
     fn is_enough(&self, voters: Voters) -> bool {
         let is_reached = match &self.enough {
-            Enough::Quorum(view) => view.is_quorum(voters),
-            Enough::Weight(scale) => {
+            ReplyThreshold::Quorum(view) => view.is_quorum(voters),
+            ReplyThreshold::Weight(scale) => {
                 let weights = voters.iter().filter_map(|voter| scale.weights.get(voter.index()));
                 weights.sum::<u32>() >= scale.quorum
             }
-            Enough::Heads(heads) => voters.len() >= *heads,
+            ReplyThreshold::Heads(heads) => voters.len() >= *heads,
         };
         is_reached && voters.len() >= self.signatures
     }

@@ -44,7 +44,7 @@ pub(super) struct CoreNode {
 }
 
 impl CoreNode {
-    pub fn new((me, view): (ReplicaId, View), ordering: Ordering, clients: Vec<FrontendId>, setup: &Setup) -> Self {
+    pub fn new(me: ReplicaId, view: View, ordering: Ordering, clients: Vec<FrontendId>, setup: &Setup) -> Self {
         let mut ahead = Ahead::default();
         ahead.on_delivered(InstanceId(0));
         Self {

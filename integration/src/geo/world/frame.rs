@@ -24,14 +24,14 @@ pub(super) enum Frame {
 /// A message of one request between counters.
 #[derive(Clone, Debug)]
 pub(super) enum Step {
-    Propose(Rc<Asked>),
+    Propose(Rc<CountedRequest>),
     Write(u64),
     Accept(u64),
 }
 
 /// A request as counters know it.
 #[derive(Debug)]
-pub(super) struct Asked {
+pub(super) struct CountedRequest {
     pub number: u64,
     pub envelope: Bytes,
 }

@@ -27,7 +27,7 @@ pub struct Setup {
     /// How replicas are modelled.
     pub engine: Engine,
     /// Jitter, loss and bandwidth.
-    pub weather: Weather,
+    pub link_quality: LinkQuality,
     /// Processor and disk times.
     pub cost: Cost,
     /// What is asked before this time is not measured.
@@ -71,7 +71,7 @@ pub enum Engine {
 
 /// What the network is like beside its distances.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Weather {
+pub struct LinkQuality {
     /// Of the deviations of the matrix, so much is there: 0 for a network without jitter, 1 for that of the matrix.
     pub jitter: f64,
     /// Of all messages, so many are lost once and sent again by the transport.
@@ -97,7 +97,7 @@ pub struct Cost {
     pub sync: Duration,
 }
 
-impl Weather {
+impl LinkQuality {
     /// Distances and nothing else.
     pub const CALM: Self = Self { jitter: 0.0, loss: 0.0, mbit: None, is_directed: false };
 }
@@ -130,7 +130,7 @@ impl Setup {
             window: 1,
             bodies: Bodies::Everybody,
             engine: Engine::Core,
-            weather: Weather::CALM,
+            link_quality: LinkQuality::CALM,
             cost: Cost::default(),
             warm_up: WARM_UP,
             lasts: Duration::from_secs(120),

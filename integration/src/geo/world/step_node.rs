@@ -14,7 +14,7 @@ use bytes::Bytes;
 use frontend_client::finality::Finality;
 use mod_smart::{Client, ReplicaId, Request, Sealed, Time, Voters};
 
-use super::frame::{Asked, Frame, Push, Step};
+use super::frame::{CountedRequest, Frame, Push, Step};
 use super::links::Place;
 use super::node::{Effect, Node};
 use crate::geo::deployment::{Deployment, Pattern};
@@ -33,7 +33,7 @@ pub(super) struct StepNode {
 #[derive(Debug, Default)]
 struct State {
     /// The request, once its client has brought it, and the client's place.
-    body: Option<(Rc<Asked>, Place)>,
+    body: Option<(Rc<CountedRequest>, Place)>,
     is_proposed: bool,
     written: Voters,
     accepted: Voters,
@@ -56,7 +56,7 @@ impl StepNode {
 
     fn on_request(&mut self, from: Place, request: &Sealed<Request>, effects: &mut Vec<Effect>) {
         let number = number_of(request.value());
-        let asked = Rc::new(Asked { number, envelope: request.value().body.clone() });
+        let asked = Rc::new(CountedRequest { number, envelope: request.value().body.clone() });
         let state = self.requests.entry(number).or_default();
         if state.body.is_some() {
             return;

@@ -24,7 +24,7 @@ pub(crate) struct ChannelIndex(pub(crate) usize);
 /// Pairs what was sent with what was answered and what was delivered.
 #[derive(Debug)]
 pub(crate) struct Matching {
-    envelopes: HashMap<Key, Fate, KeyHash>,
+    envelopes: HashMap<Key, EnvelopeState, KeyHash>,
     /// Keys of envelopes that are not in flight any more, oldest first.
     settled: VecDeque<Key>,
     settled_max: usize,
@@ -86,7 +86,7 @@ pub(crate) struct Tally {
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Fate {
+enum EnvelopeState {
     InFlight(InFlight),
     /// Refused, or its stream ended: it may come nevertheless.
     Abandoned(InFlight),
@@ -137,7 +137,8 @@ impl Matching {
     /// An envelope that fell due at `due` is about to be sent.
     pub(crate) fn on_sent(&mut self, key: Key, lane: LaneIndex, due: Instant) {
         let is_measured = self.window.contains(due);
-        self.envelopes.insert(key, Fate::InFlight(InFlight { lane, due, is_measured, is_acknowledged: false }));
+        self.envelopes
+            .insert(key, EnvelopeState::InFlight(InFlight { lane, due, is_measured, is_acknowledged: false }));
         self.tally.sent += 1;
         self.tally.in_flight += 1;
         self.tally.sent_measured += u64::from(is_measured);
@@ -151,7 +152,7 @@ impl Matching {
         if self.window.contains(due) {
             self.acknowledgement.record(at.saturating_duration_since(due));
         }
-        if let Some(Fate::InFlight(in_flight)) = self.envelopes.get_mut(&key) {
+        if let Some(EnvelopeState::InFlight(in_flight)) = self.envelopes.get_mut(&key) {
             in_flight.is_acknowledged = true;
         }
     }
@@ -176,7 +177,7 @@ impl Matching {
     /// The copy was answered with SUCCESS, which promises that the envelope is delivered, if only once.
     pub(crate) fn on_copy_acknowledged(&mut self, key: Key) {
         self.tally.copies_acknowledged += 1;
-        if let Some(Fate::InFlight(in_flight)) = self.envelopes.get_mut(&key) {
+        if let Some(EnvelopeState::InFlight(in_flight)) = self.envelopes.get_mut(&key) {
             in_flight.is_acknowledged = true;
         }
     }
@@ -232,7 +233,8 @@ impl Matching {
 
     /// Answered with SUCCESS and not delivered: lost, once nothing is in flight any more.
     pub(crate) fn acknowledged_undelivered(&self) -> u64 {
-        let is_such = |fate: &&Fate| matches!(fate, Fate::InFlight(InFlight { is_acknowledged: true, .. }));
+        let is_such =
+            |state: &&EnvelopeState| matches!(state, EnvelopeState::InFlight(InFlight { is_acknowledged: true, .. }));
         self.envelopes.values().filter(is_such).count() as u64
     }
 
@@ -256,13 +258,13 @@ impl Matching {
             self.tally.foreign += 1;
             return None;
         };
-        let (sent, is_in_flight) = match entry.insert(Fate::Delivered) {
-            Fate::Delivered => {
+        let (sent, is_in_flight) = match entry.insert(EnvelopeState::Delivered) {
+            EnvelopeState::Delivered => {
                 self.tally.repeated += 1;
                 return None;
             }
-            Fate::Abandoned(sent) => (sent, false),
-            Fate::InFlight(sent) => (sent, true),
+            EnvelopeState::Abandoned(sent) => (sent, false),
+            EnvelopeState::InFlight(sent) => (sent, true),
         };
         self.tally.delivered += 1;
         self.tally.delivered_in_window += u64::from(self.window.contains(at));
@@ -279,9 +281,9 @@ impl Matching {
     }
 
     fn abandon(&mut self, key: Key) -> Option<LaneIndex> {
-        let fate = self.envelopes.get_mut(&key)?;
-        let Fate::InFlight(sent) = *fate else { return None };
-        *fate = Fate::Abandoned(sent);
+        let state = self.envelopes.get_mut(&key)?;
+        let EnvelopeState::InFlight(sent) = *state else { return None };
+        *state = EnvelopeState::Abandoned(sent);
         self.settle(key, sent);
         Some(sent.lane)
     }

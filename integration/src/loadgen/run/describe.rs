@@ -4,10 +4,11 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use super::Load;
+use super::rates::per_s;
 use crate::loadgen::metrics::matching::{ChannelTally, Tally};
 use crate::loadgen::mix::Mix;
 use crate::loadgen::plan::{Content, Pace, Signatures};
-use crate::loadgen::report::{ChannelRates, Conditions, Counts, Rates};
+use crate::loadgen::report::{ChannelRates, Conditions, Counts};
 use crate::loadgen::streams::route::Route;
 
 impl Load {
@@ -93,31 +94,4 @@ impl Load {
     }
 }
 
-pub(super) fn rates(tally: &Tally, window: Duration) -> Rates {
-    Rates {
-        acknowledged_per_s: per_s(tally.acknowledged_in_window, window),
-        delivered_per_s: per_s(tally.delivered_in_window, window),
-        blocks_per_s: per_s(tally.blocks_in_window, window),
-        envelopes_per_block: tally.delivered_in_window as f64 / tally.blocks_in_window.max(1) as f64,
-    }
-}
-
-fn per_s(count: u64, window: Duration) -> f64 {
-    if window.is_zero() { 0.0 } else { count as f64 / window.as_secs_f64() }
-}
-
 const UNVERIFIED: &str = "client signatures by nobody";
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_window_without_length_has_no_rates() {
-        let tally = Tally { delivered_in_window: 100, blocks_in_window: 10, ..Tally::default() };
-        let found = rates(&tally, Duration::from_secs(2));
-        assert!((found.delivered_per_s - 50.0).abs() < 1e-9 && (found.envelopes_per_block - 10.0).abs() < 1e-9);
-        assert!(rates(&tally, Duration::ZERO).delivered_per_s.abs() < 1e-9);
-        assert!(rates(&Tally::default(), Duration::from_secs(2)).envelopes_per_block.abs() < 1e-9);
-    }
-}

@@ -29,7 +29,7 @@ pub(crate) struct DirectLane {
 }
 
 /// An envelope that is not known to be held by enough nodes.
-struct Asked {
+struct Unacknowledged {
     key: Key,
     due: Instant,
     held: BoxFuture<'static, Result<(), SubmitError>>,
@@ -50,7 +50,7 @@ impl DirectLane {
             let sequence = channel.config().sequence();
             let order = Order::Envelope { sequence, envelope: prepared.envelope };
             let held = self.frontend.submit(Submission::new(channel.id(), order));
-            drop(asked.send(Asked { key: prepared.key, due, held }).await);
+            drop(asked.send(Unacknowledged { key: prepared.key, due, held }).await);
             if is_refused.swap(false, AcqRel) {
                 tokio::time::sleep(RECONNECT_PAUSE).await;
             }
@@ -61,8 +61,8 @@ impl DirectLane {
 }
 
 /// In the order of the envelopes, as on a stream.
-async fn note_answers(mut asking: mpsc::Receiver<Asked>, shared: Arc<Shared>, is_refused: Arc<AtomicBool>) {
-    while let Some(Asked { key, due, held }) = asking.recv().await {
+async fn note_answers(mut asking: mpsc::Receiver<Unacknowledged>, shared: Arc<Shared>, is_refused: Arc<AtomicBool>) {
+    while let Some(Unacknowledged { key, due, held }) = asking.recv().await {
         let freed = match held.await {
             Ok(()) => {
                 shared.matching().on_acknowledged(key, due, Instant::now());

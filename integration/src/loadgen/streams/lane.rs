@@ -44,7 +44,7 @@ enum Sending {
 }
 
 /// An envelope whose answer is awaited.
-struct Asked {
+struct Unacknowledged {
     unsent: Unsent,
     pending: Pending,
 }
@@ -86,7 +86,7 @@ impl Lane {
     async fn drive(
         &mut self,
         client: &BroadcastClient,
-        asked: mpsc::Sender<Asked>,
+        asked: mpsc::Sender<Unacknowledged>,
         unsent: Option<Unsent>,
     ) -> Option<(Unsent, ClientError)> {
         let mut next = unsent;
@@ -100,7 +100,7 @@ impl Lane {
                     if unsent.sending == Sending::First {
                         self.shared.on_given(self.frontend, &unsent.prepared);
                     }
-                    drop(asked.send(Asked { unsent, pending }).await);
+                    drop(asked.send(Unacknowledged { unsent, pending }).await);
                 }
                 Err(error) => {
                     self.shared.on_trouble(&error);
@@ -136,8 +136,8 @@ impl Lane {
 }
 
 /// Answers come in the order of the envelopes.
-async fn note_answers(mut asking: mpsc::Receiver<Asked>, lane: LaneIndex, shared: Arc<Shared>) {
-    while let Some(Asked { unsent, pending }) = asking.recv().await {
+async fn note_answers(mut asking: mpsc::Receiver<Unacknowledged>, lane: LaneIndex, shared: Arc<Shared>) {
+    while let Some(Unacknowledged { unsent, pending }) = asking.recv().await {
         match pending.answer().await {
             Ok(answer) => note_answer(&shared, lane, &unsent, &answer),
             Err(error) => {

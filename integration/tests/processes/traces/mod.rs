@@ -14,7 +14,7 @@ use integration::administration::ready;
 use integration::client::{Load, LoadPlan, one_chain};
 use integration::material::{self, Cutting, ORDERER_MSP_ID, PEER_MSP_ID};
 use integration::network::{CHANNEL, Network};
-use integration::site::{PATIENCE, wait_until};
+use integration::site::{STEP_TIMEOUT, wait_until};
 use integration::standalone::StandaloneFrontend;
 use nix::sys::signal::Signal;
 use orderer_node::client::{DeliverClient, Endpoint, Seek};
@@ -96,7 +96,7 @@ async fn each_stage_of_an_envelope_is_a_span_of_its_clients_trace_and_no_collect
     assert_eq!(errors, [Some("FORBIDDEN"), None, Some("FORBIDDEN")]);
 
     let (signers, user) = ([(material::orderer_administrator_msp(), ORDERER_MSP_ID)], material::user_msp());
-    let update = ready(network.genesis(), &["batch-size", "--timeout", "300ms"], &signers, (&user, PEER_MSP_ID));
+    let update = ready(network.genesis(), &["batch-size", "--timeout", "300ms"], &signers, &user, PEER_MSP_ID);
     assert_eq!(send(&second, &parent(12, 1), &update.unwrap()).await, Status::Success);
     let updated = collector.trace(&trace(12)).await;
     assert_eq!(names(&updated), "ProcessMessage WaitReady ProcessConfigUpdateMsg Configure Decide Certify Deliver");
@@ -138,7 +138,7 @@ async fn each_stage_of_an_envelope_is_a_span_of_its_clients_trace_and_no_collect
         assert!(envelopes(number).contains(&envelope.to_vec()), "block {number}");
     }
     assert!(Envelope::decode(envelopes(block(&updated))[0].clone().into()).unwrap().is_config());
-    assert!(network.take(1).unwrap().stop(Signal::SIGTERM, PATIENCE).unwrap().success());
+    assert!(network.take(1).unwrap().stop(Signal::SIGTERM, STEP_TIMEOUT).unwrap().success());
 }
 
 /// One Broadcast call with one envelope.

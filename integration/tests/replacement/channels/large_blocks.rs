@@ -24,7 +24,7 @@ async fn no_batch_size_makes_a_block_that_cannot_be_stored_or_delivered() {
     orderers.start_and_join(&[1, 2, 3]).await;
     let mut sent = Vec::new();
     for _ in 0..12 {
-        sent.extend(orderers.order_from(&orderers.user, 1, (1, 9 << 20)).await);
+        sent.extend(orderers.order_from(&orderers.user, 1, 1, 9 << 20).await);
     }
     orderers.start_and_join(&[4]).await;
     let too_large = orderers.user.transaction_of_size((100 << 20) - (100 << 10));

@@ -6,13 +6,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use integration::client::broadcast;
-use integration::site::PATIENCE;
+use integration::site::STEP_TIMEOUT;
 use nix::sys::signal::Signal;
 
 use crate::admin::{delete, join};
 use crate::faults::lies::Lie;
 use crate::faults::misleading::Misleading;
-use crate::faults::proxy::Manner;
+use crate::faults::proxy::Misbehaviour;
 use crate::orderers::{CHANNEL, Orderers};
 
 /// Found by reading: the group was born again, and three nodes of four certified another block 1.
@@ -42,7 +42,7 @@ async fn a_group_whose_folder_was_deleted_does_not_begin_its_channels_anew() {
         orderers.wait_for_relation(id, "consenter", "active").await;
         let since = Instant::now();
         while orderers.blocks(id).await.is_none_or(|blocks| blocks.len() < height) {
-            assert!(since.elapsed() < PATIENCE, "orderer {id}: {}", orderers.info(id).await);
+            assert!(since.elapsed() < STEP_TIMEOUT, "orderer {id}: {}", orderers.info(id).await);
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     }
@@ -107,7 +107,7 @@ async fn a_node_that_is_given_a_wrong_first_block_begins_again_with_another_sour
     let newest_config = orderers.change(1, &["batch-size", "--max-messages", "3"]).await;
     // Who joins asks the first node first.
     let misleading = Misleading::new(&orderers, 1, &[Lie::First], 0);
-    orderers.lie(1, Manner::Misleads(Arc::new(misleading))).await;
+    orderers.lie(1, Misbehaviour::Misleads(Arc::new(misleading))).await;
     assert_eq!(delete(orderers.admin(4), CHANNEL).await.status, 204);
     assert_eq!(join(orderers.admin(4), &newest_config).await.status, 201);
     orderers.wait_for_relation(4, "consenter", "active").await;

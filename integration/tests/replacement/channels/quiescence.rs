@@ -45,7 +45,7 @@ async fn a_group_without_channels_ends_and_starts_again_for_a_late_member_a_new_
     }
     let (msp, msp_id) = orderers.keys.user();
     let user = EnvelopeFactory::load(ChannelId::new("second").unwrap(), &msp, msp_id).unwrap();
-    orderers.order_from(&user, 4, (5, 10)).await;
+    orderers.order_from(&user, 4, 5, 10).await;
     assert_eq!(blocks(&orderers.endpoint(1), &user, 2).await.unwrap().len(), 2);
     for id in 1..=4 {
         assert_eq!(delete(orderers.admin(id), "second").await.status, 204);

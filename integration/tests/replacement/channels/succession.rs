@@ -6,7 +6,7 @@ use std::time::Instant;
 use fabric_proto::common::Status;
 use integration::client::broadcast;
 use integration::process::tail;
-use integration::site::{PATIENCE, wait_until};
+use integration::site::{STEP_TIMEOUT, wait_until};
 use nix::sys::signal::Signal;
 
 use crate::admin::{delete, get, join};
@@ -64,7 +64,7 @@ async fn a_fifth_consenter_comes_one_goes_and_one_gets_new_keys_under_load_and_n
     let before = orderers.said(1).matches(lost).count();
     orderers.kill(5);
     while orderers.said(1).matches(lost).count() == before {
-        assert!(since.elapsed() < PATIENCE, "{}", tail(&orderers.said(1), 30));
+        assert!(since.elapsed() < STEP_TIMEOUT, "{}", tail(&orderers.said(1), 30));
         tokio::time::sleep(std::time::Duration::from_millis(20)).await;
     }
     let add = [vec!["consenter".to_owned(), "add".to_owned()], orderers.described(4, 4)].concat();
@@ -208,7 +208,7 @@ async fn all_nodes_crash_while_a_channel_moves_and_what_was_acknowledged_is_in_i
         }
         let (relation, since) = (if is_there { "follower" } else { "consenter" }, Instant::now());
         while orderers.info(4).await["consensusRelation"] != relation {
-            assert!(since.elapsed() < PATIENCE, "round {round}: {}", tail(&orderers.said(4), 30));
+            assert!(since.elapsed() < STEP_TIMEOUT, "round {round}: {}", tail(&orderers.said(4), 30));
             tokio::time::sleep(std::time::Duration::from_millis(50)).await;
         }
         sent.extend(clients.stop().await);

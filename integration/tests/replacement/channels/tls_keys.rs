@@ -41,7 +41,7 @@ async fn a_node_whose_unnamed_tls_certificate_has_ended_still_takes_envelopes() 
     let mut orderers = Orderers::prepare_with_spare_keys(5).await;
     renew_tls_key(&orderers.keys, 4);
     expire_tls(&orderers.keys, 4);
-    orderers.expect_closed_door(4..=4);
+    orderers.expect_unreachable(4..=4);
     let socket = orderers.file("clients.sock");
     orderers.set(4..=4, "ORDERER_BFT_SOCKETS_BROADCAST", &socket);
     // Certificates end with a whole second.

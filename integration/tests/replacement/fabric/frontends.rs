@@ -51,7 +51,7 @@ async fn peers_never_stall_for_long(fabric: &Fabric) {
     let mut tree = tree_of(&orderers.genesis);
     set_endpoints(&mut tree, "OrdererOrg", &frontends.each_ref().map(Frontend::address)).unwrap();
     orderers.genesis = with_tree(Block::decode(orderers.genesis.clone()).unwrap(), tree);
-    join_nodes(fabric, &orderers, 1..=4, (CHANNEL, &orderers.genesis));
+    join_nodes(fabric, &orderers, 1..=4, CHANNEL, &orderers.genesis);
     for frontend in &mut frontends {
         frontend.start().await;
         assert_eq!(join(frontend.admin(), &orderers.genesis).await.status, 201);
@@ -111,7 +111,7 @@ async fn operate(fabric: &Fabric, orderers: &mut Orderers, frontends: &mut [Fron
     frontends[1].start().await;
     frontends[1].serves().await;
 
-    add_channel(fabric, orderers, (frontends, peers), &newest_config).await;
+    add_channel(fabric, orderers, frontends, peers, &newest_config).await;
     // One of the two is the source of each peer.
     for frontend in frontends {
         frontend.disk.fill();
@@ -124,7 +124,7 @@ async fn operate(fabric: &Fabric, orderers: &mut Orderers, frontends: &mut [Fron
 
 async fn replace_consenter(fabric: &Fabric, orderers: &mut Orderers, old: u16, new: u16) {
     orderers.start_again(new).await;
-    join_nodes(fabric, orderers, new..=new, (CHANNEL, &orderers.config_block(old).await.unwrap()));
+    join_nodes(fabric, orderers, new..=new, CHANNEL, &orderers.config_block(old).await.unwrap());
     orderers.wait_until_ready(new).await;
     let (id, described) = (new.to_string(), orderers.described(new, new));
     let flags = described.chunks(2).filter(|flag| fabric.release == Release::V3 || !ONLY_BFT.contains(&&*flag[0]));
@@ -159,15 +159,10 @@ async fn renew_keys(fabric: &Fabric, orderers: &mut Orderers, id: u16) {
     orderers.wait_until_ready(id).await;
 }
 
-async fn add_channel(
-    fabric: &Fabric,
-    orderers: &Orderers,
-    (frontends, peers): (&[Frontend; 2], &[Peer; 2]),
-    like: &[u8],
-) {
+async fn add_channel(fabric: &Fabric, orderers: &Orderers, frontends: &[Frontend; 2], peers: &[Peer; 2], like: &[u8]) {
     let tree = ConfigTree { sequence: 0, ..tree_of(like) };
     let genesis = with_tree(Block::decode(orderers.genesis_of(ADDED)).unwrap(), tree);
-    join_nodes(fabric, orderers, 5..=8, (ADDED, &genesis));
+    join_nodes(fabric, orderers, 5..=8, ADDED, &genesis);
     for frontend in frontends {
         assert_eq!(join(frontend.admin(), &genesis).await.status, 201);
         frontend.serves().await;
@@ -230,7 +225,7 @@ fn start_peer(fabric: &Fabric, orderers: &Orderers, frontends: &[Frontend; 2], o
     peer
 }
 
-fn join_nodes(fabric: &Fabric, orderers: &Orderers, ids: impl Iterator<Item = u16>, (channel, block): (&str, &[u8])) {
+fn join_nodes(fabric: &Fabric, orderers: &Orderers, ids: impl Iterator<Item = u16>, channel: &str, block: &[u8]) {
     let (osnadmin, file) = (Osnadmin::new(&fabric.programs, orderers), orderers.file("join.block"));
     fs::write(&file, block).unwrap();
     for id in ids {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use integration::client::serving::is_checked_at_every_step;
 use integration::material::ORDERERS;
-use integration::site::PATIENCE;
+use integration::site::STEP_TIMEOUT;
 use integration::site::wait_until;
 use integration::skip::say_skipped;
 use nix::sys::signal::Signal;
@@ -164,7 +164,7 @@ impl Scrape {
         let mut stream = TcpStream::connect(("127.0.0.1", orderers.operations(id))).await.unwrap();
         stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").await.unwrap();
         let mut answer = String::new();
-        timeout(PATIENCE, stream.read_to_string(&mut answer)).await.unwrap().unwrap();
+        timeout(STEP_TIMEOUT, stream.read_to_string(&mut answer)).await.unwrap().unwrap();
         Self(answer.split_once("\r\n\r\n").unwrap().1.to_owned())
     }
 

@@ -41,7 +41,7 @@ async fn pause_with(blocks: u64) -> Duration {
         let connection = orderers.endpoint(id).connect().await.unwrap();
         while DeliverClient::open(&connection, &orderers.user, Seek::from(blocks)).await.unwrap().next().await.is_err()
         {
-            assert!(began.elapsed() < integration::site::PATIENCE);
+            assert!(began.elapsed() < integration::site::STEP_TIMEOUT);
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use fabric_proto::common::Status;
 use integration::material::ORDERERS;
-use integration::site::{PATIENCE, wait_until};
+use integration::site::{STEP_TIMEOUT, wait_until};
 use orderer_node::client::{ClientError, DeliverClient, Seek};
 use serde_json::Value;
 use tokio::time::timeout;
@@ -106,7 +106,7 @@ async fn an_organisation_comes_and_goes(fabric: &Fabric) {
     for id in 1..=ORDERERS {
         let connection = stage.orderers.endpoint(id).connect().await.unwrap();
         let mut stream = DeliverClient::open(&connection, &stranger, Seek::from(height - 1)).await.unwrap();
-        assert!(timeout(PATIENCE, stream.next()).await.unwrap().unwrap().is_some());
+        assert!(timeout(STEP_TIMEOUT, stream.next()).await.unwrap().unwrap().is_some());
         streams.push(stream);
     }
     let remove = |groups: &mut Value| {

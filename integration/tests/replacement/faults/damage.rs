@@ -230,7 +230,7 @@ async fn a_lone_node_orders_in_every_channel_whose_newest_blocks_it_has() {
     orderers.start_again(1).await;
     assert!(joins.map(|file| fs::read(file).unwrap()) == joined);
     order_blocks(&orderers, 1, 10).await;
-    orderers.order_from(&second, 1, (1, 10)).await;
+    orderers.order_from(&second, 1, 1, 10).await;
     assert_eq!(unreadable(&orderers, 1, 31).await, [6]);
     wait_for_damaged(&orderers, 1, 1.0).await;
     assert_eq!(metric(&orderers, 1, &format!("ordering_ledger_damaged{{channel=\"{SECOND}\"}}")).await, 0.0);
@@ -287,7 +287,7 @@ async fn a_channel_without_its_newest_blocks_fails_alone_and_keeps_what_was_orde
     let told = get(orderers.operations(1), "/status.json").await.text();
     assert!(told.contains("its ledger holds 4 blocks") && told.contains("restore the ledger from a backup"), "{told}");
     let has_checkpoint = async || {
-        orderers.order_from(&second, 1, (1, 10)).await;
+        orderers.order_from(&second, 1, 1, 10).await;
         Ok(stable(&orderers).await > before)
     };
     wait_until("the group takes checkpoints", has_checkpoint).await.unwrap();
@@ -320,7 +320,7 @@ async fn a_lone_node_reports_a_damaged_journal_while_it_runs_and_is_recovered_wi
     zero_in(&first_file(&orderers, 1), &Block::decode(&config[..]).unwrap().entries()[0]);
 
     let recovery = Recovery::new(&orderers, "recovery");
-    recovery.is_refused(&orderers, ("gather", 1, ""), &format!("blocks 2, {number} cannot be read"));
+    recovery.is_refused(&orderers, "gather", 1, "", &format!("blocks 2, {number} cannot be read"));
     assert!(contents(&ledger_dir(&orderers, 1)).keys().all(|path| !path.to_string_lossy().contains("damaged-")));
     let fetched = orderers.file("fetched");
     fs::create_dir_all(format!("{fetched}/{CHANNEL}")).unwrap();

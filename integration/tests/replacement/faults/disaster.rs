@@ -44,7 +44,7 @@ async fn four_nodes_lose_three_disks_and_order_again_and_nobody_forks_them_after
     let second = EnvelopeFactory::load(ChannelId::new(SECOND).unwrap(), &msp, msp_id).unwrap();
     let mut second_before = Vec::new();
     for height in [2, 3] {
-        orderers.order_from(&second, SURVIVOR, (1, 10)).await;
+        orderers.order_from(&second, SURVIVOR, 1, 10).await;
         second_before = blocks(&orderers.endpoint(SURVIVOR), &second, height).await.unwrap();
     }
     let mut sent = orderers.order(1, 5).await;
@@ -73,7 +73,7 @@ async fn four_nodes_lose_three_disks_and_order_again_and_nobody_forks_them_after
     println!("the group orders again after {:.1} s, with the operators' mistakes", since.elapsed().as_secs_f64());
     assert!(since.elapsed() < Duration::from_secs(600));
     assert_eq!(headers(&orderers.blocks(1).await.unwrap()[..certified.len()]), headers(&certified));
-    orderers.order_from(&second, 3, (1, 10)).await;
+    orderers.order_from(&second, 3, 1, 10).await;
     let second_after = blocks(&orderers.endpoint(1), &second, 5).await.unwrap();
     assert_eq!(headers(&second_after[..3]), headers(&second_before));
     assert_eq!(groups_started(&orderers, 1).len(), 2, "the old one, then one for both");
@@ -130,7 +130,7 @@ async fn a_channel_is_not_recovered_into_the_group_that_another_has_lost() {
     orderers.reach_level_in_all_groups(5).await;
     let (msp, msp_id) = orderers.keys.user();
     let second = EnvelopeFactory::load(ChannelId::new(SECOND).unwrap(), &msp, msp_id).unwrap();
-    orderers.order_from(&second, 3, (1, 10)).await;
+    orderers.order_from(&second, 3, 1, 10).await;
     assert_eq!(blocks(&orderers.endpoint(1), &second, 3).await.unwrap().len(), 3);
 }
 
@@ -138,18 +138,18 @@ async fn a_channel_is_not_recovered_into_the_group_that_another_has_lost() {
 async fn recover_with_mistakes(orderers: &mut Orderers, copy: &str) {
     let joins = joining(orderers.file("genesis.block")) + &joining(orderers.file("second.block"));
     let low = Recovery::new(orderers, "low");
-    low.is_refused(orderers, ("gather", 1, ""), "holds no channel");
-    low.is_refused(orderers, ("gather", 1, "--channel other"), "has not joined channel other");
+    low.is_refused(orderers, "gather", 1, "", "holds no channel");
+    low.is_refused(orderers, "gather", 1, "--channel other", "has not joined channel other");
     low.take(orderers, "gather", 1, &joins);
-    low.is_refused(orderers, ("propose", 1, ""), "administrators sign it");
+    low.is_refused(orderers, "propose", 1, "", "administrators sign it");
     low.take(orderers, "authorise", 1, "");
     low.take(orderers, "propose", 1, "");
-    low.is_refused(orderers, ("sign", SURVIVOR, ""), "knows another block 1");
+    low.is_refused(orderers, "sign", SURVIVOR, "", "knows another block 1");
 
     let recovery = Recovery::new(orderers, "recovery");
     let said = recovery.take(orderers, "gather", SURVIVOR, "");
     assert!(said.contains("second: the certified chain ends with block 0") && said.contains("and 2 blocks"), "{said}");
-    recovery.is_refused(orderers, ("gather", 3, ""), "with --join");
+    recovery.is_refused(orderers, "gather", 3, "", "with --join");
     recovery.take(orderers, "gather", 3, &format!("{joins} --ledgers {copy}"));
     recovery.take(orderers, "gather", 1, "");
     recovery.take(orderers, "authorise", 1, "");
@@ -161,10 +161,10 @@ async fn recover_with_mistakes(orderers: &mut Orderers, copy: &str) {
     let mut tampered = proposal.clone();
     tampered[500] ^= 1;
     fs::write(&file, tampered).unwrap();
-    recovery.is_refused(orderers, ("sign", 1, ""), "the proposal is not valid");
+    recovery.is_refused(orderers, "sign", 1, "", "the proposal is not valid");
     fs::write(&file, proposal).unwrap();
     [1, 1, SURVIVOR].into_iter().for_each(|id| drop(recovery.take(orderers, "sign", id, "")));
-    recovery.is_refused(orderers, ("apply", 1, ""), "valid signatures of 2 of 4");
+    recovery.is_refused(orderers, "apply", 1, "", "valid signatures of 2 of 4");
     recovery.take(orderers, "sign", 3, "");
     [1, 1, 2, 3].into_iter().for_each(|id| drop(recovery.take(orderers, "apply", id, "")));
     for id in 1..=3 {
@@ -175,14 +175,14 @@ async fn recover_with_mistakes(orderers: &mut Orderers, copy: &str) {
 /// The administrators and the operator of node 4 work against a group that lives.
 async fn try_to_fork(orderers: &mut Orderers, mut sent: Vec<Bytes>) {
     let (fork, rival) = (Recovery::new(orderers, "fork"), Recovery::new(orderers, "rival"));
-    fork.is_refused(orderers, ("gather", 4, ""), "stop the node first");
+    fork.is_refused(orderers, "gather", 4, "", "stop the node first");
     orderers.stop(4, Signal::SIGTERM).await;
     for recovery in [&fork, &rival] {
         ["gather", "authorise", "propose"].into_iter().for_each(|step| drop(recovery.take(orderers, step, 4, "")));
     }
-    fork.is_refused(orderers, ("sign", 4, ""), "its group may be alive");
+    fork.is_refused(orderers, "sign", 4, "", "its group may be alive");
     orderers.change_keys(4, 1);
-    fork.is_refused(orderers, ("sign", 4, ""), "this consenter runs at");
+    fork.is_refused(orderers, "sign", 4, "", "this consenter runs at");
     orderers.change_keys(4, 4);
     // They get its signature while the others are out of its reach.
     // Node 1 would tell of the blocks that the checks before these steps add.
@@ -191,8 +191,8 @@ async fn try_to_fork(orderers: &mut Orderers, mut sent: Vec<Bytes>) {
         orderers.stop(id, Signal::SIGTERM).await;
     }
     fork.take(orderers, "sign", 4, "");
-    rival.is_refused(orderers, ("sign", 4, ""), "has signed another block");
-    fork.is_refused(orderers, ("apply", 4, ""), "valid signatures of 1 of 4");
+    rival.is_refused(orderers, "sign", 4, "", "has signed another block");
+    fork.is_refused(orderers, "apply", 4, "", "valid signatures of 1 of 4");
 
     let living = groups_started(orderers, 1).remove(1);
     let starts = |orderers: &Orderers| groups_started(orderers, 4).iter().filter(|group| **group == living).count();
@@ -211,10 +211,10 @@ async fn try_to_fork(orderers: &mut Orderers, mut sent: Vec<Bytes>) {
     // A correct node that reaches nobody still remembers.
     (1..=4).for_each(|id| orderers.kill(id));
     // It names its newest block, which is in the proposal's place or beyond it, as the envelopes were cut.
-    fork.is_refused(orderers, ("sign", 3, ""), "does-not-sign): this node knows ");
+    fork.is_refused(orderers, "sign", 3, "", "does-not-sign): this node knows ");
     // So does one that has lost its blocks, if the proposal is for a group that the channel has left.
     fs::remove_dir_all(orderers.data(1).join("ledger")).unwrap();
-    Recovery::new(orderers, "low").is_refused(orderers, ("sign", 1, ""), "move to a later group");
+    Recovery::new(orderers, "low").is_refused(orderers, "sign", 1, "", "move to a later group");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -241,7 +241,7 @@ async fn recover_from_a_peer(fabric: &Fabric) {
     }
     let (recovery, peer) = (Recovery::new(&stage.orderers, "recovery"), stage.peer.address().to_owned());
     let (msp, msp_id) = stage.orderers.keys.user();
-    recovery.is_refused(&stage.orderers, ("gather", SURVIVOR, &format!("--peer {peer}")), "FORBIDDEN");
+    recovery.is_refused(&stage.orderers, "gather", SURVIVOR, &format!("--peer {peer}"), "FORBIDDEN");
     let sources = format!("--peer {peer} --reader-msp-dir {} --reader-msp-id {msp_id}", msp.display());
     let said = recovery.take(&stage.orderers, "gather", SURVIVOR, &sources);
     let at_peer = said.split_once(&format!("{peer} has height ")).expect(&said).1;

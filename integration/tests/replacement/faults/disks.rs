@@ -26,7 +26,7 @@ async fn a_node_that_cannot_write_ends_with_a_clear_line_the_others_go_on_and_it
     orderers.start_by(4, with_files_limited()).await;
 
     // Twice what fits into its files.
-    sent.extend(orderers.order_from(&orderers.user, 1, (64, 32 * 1024)).await);
+    sent.extend(orderers.order_from(&orderers.user, 1, 64, 32 * 1024).await);
     must_have_ended(&mut orderers, "File too large").await;
     sent.extend(orderers.order(2, 20).await);
 
@@ -67,7 +67,7 @@ async fn a_node_whose_disk_is_full_warns_before_waits_and_goes_on_by_itself_when
     disk.fill();
     // It is still linked and votes, and would stop at the next block.
     assert_eq!(orderers.wait_for_page(1, "/ok-to-stop", "do no work for it (node 4)").await, 503);
-    sent.extend(orderers.order_from(&orderers.user, 1, (20, 32 * 1024)).await);
+    sent.extend(orderers.order_from(&orderers.user, 1, 20, 32 * 1024).await);
     wait_until("node 4 waits for space", async || Ok(orderers.said(4).contains("begins by itself once there is")))
         .await
         .unwrap();
@@ -123,7 +123,7 @@ async fn a_follower_leaves_the_last_space_of_its_disk_and_goes_on_when_there_is_
     orderers.genesis = orderers.bft_genesis(&[1]);
     orderers.start_and_join(&[1, 2]).await;
     orderers.stop(2, Signal::SIGTERM).await;
-    let sent = orderers.order_from(&orderers.user, 1, (80, 32 * 1024)).await;
+    let sent = orderers.order_from(&orderers.user, 1, 80, 32 * 1024).await;
     let height = orderers.check_chain_at(&[1], &sent).await;
     orderers.stop(1, Signal::SIGTERM).await;
     let Some(disk) = SmallDisk::over(&orderers.folder(2), DISK_BYTES.into()) else { return };
@@ -167,7 +167,7 @@ async fn a_node_whose_clients_take_all_connections_still_opens_its_own_files() {
     let is_full = async || Ok(orderers.said(4).contains("file descriptors are kept for this program's own files"));
     wait_until("connections are refused", is_full).await.unwrap();
     // More than a file of the journal holds.
-    let sent = orderers.order_from(&orderers.user, 1, (640, 32 * 1024)).await;
+    let sent = orderers.order_from(&orderers.user, 1, 640, 32 * 1024).await;
     connecting.abort();
     orderers.check_chain(&sent).await;
     let log = orderers.said(4);

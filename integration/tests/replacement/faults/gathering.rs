@@ -29,10 +29,10 @@ async fn a_source_without_any_channel_fails_the_step_and_an_archive_fills_the_ga
 
     let recovery = Recovery::new(&orderers, "recovery");
     let follower = format!("--orderer {}", orderers.address(5));
-    recovery.is_refused(&orderers, ("gather", 1, &follower), "serves none of the channels");
-    recovery.is_refused(&orderers, ("gather", 1, &format!("--blocks {archive}/{CHANNEL}")), "none of the channels");
+    recovery.is_refused(&orderers, "gather", 1, &follower, "serves none of the channels");
+    recovery.is_refused(&orderers, "gather", 1, &format!("--blocks {archive}/{CHANNEL}"), "none of the channels");
     recovery.take(&orderers, "gather", 1, "");
-    recovery.is_refused(&orderers, ("gather", 2, ""), "name a source that has the blocks between");
+    recovery.is_refused(&orderers, "gather", 2, "", "name a source that has the blocks between");
     let said = recovery.take(&orderers, "gather", 2, &format!("--blocks {archive}"));
     assert!(said.contains(&format!("ends with block {} ", blocks.len() - 1)), "{said}");
 }

@@ -7,7 +7,7 @@ use std::sync::mpsc;
 
 use integration::binary;
 use integration::process::Process;
-use integration::site::{PATIENCE, wait_until};
+use integration::site::{STEP_TIMEOUT, wait_until};
 use nix::sys::signal::{Signal, kill};
 use nix::sys::stat::Mode;
 use nix::unistd::{Pid, mkfifo};
@@ -40,9 +40,9 @@ fn a_node_whose_start_hangs_stops_when_it_is_told_to_and_says_that_it_leaves_wor
     // It opens when the node opens the other end, and the node then waits for what is never written.
     let (sender, opened) = mpsc::channel();
     std::thread::spawn(move || drop(sender.send(File::options().write(true).open(fifo).unwrap())));
-    let _writer = opened.recv_timeout(PATIENCE).unwrap_or_else(|_| panic!("{}", node.log()));
+    let _writer = opened.recv_timeout(STEP_TIMEOUT).unwrap_or_else(|_| panic!("{}", node.log()));
     kill(Pid::from_raw(node.id() as i32), Signal::SIGTERM).unwrap();
-    let (status, said) = (node.wait(PATIENCE), node.log());
+    let (status, said) = (node.wait(STEP_TIMEOUT), node.log());
     assert!(status.as_ref().is_ok_and(|status| status.success()), "{status:?}: {said}");
     assert!(said.contains("stopping signal=SIGTERM") && said.contains("the process ends without it"), "{said}");
 }

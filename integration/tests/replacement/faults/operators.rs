@@ -25,13 +25,13 @@ impl Recovery {
     }
 
     /// The same where the step has to fail with these words.
-    pub fn is_refused(&self, orderers: &Orderers, (step, id, sources): (&str, u16, &str), words: &str) {
+    pub fn is_refused(&self, orderers: &Orderers, step: &str, id: u16, sources: &str, words: &str) {
         let error = self.attempt(orderers, step, id, sources).expect_err(&format!("{step} at node {id}: {words}"));
         assert!(error.contains(words), "{step} at node {id}: {error}");
     }
 
     /// Kills a step after this time, unless it has ended.
-    pub async fn interrupt(&self, orderers: &Orderers, (step, id, sources): (&str, u16, &str), after: Duration) {
+    pub async fn interrupt(&self, orderers: &Orderers, step: &str, id: u16, sources: &str, after: Duration) {
         let mut child = self.command(orderers, step, id, sources).stdout(Stdio::null()).spawn().unwrap();
         tokio::time::sleep(after).await;
         child.kill().unwrap();

@@ -14,7 +14,7 @@ use tokio_util::task::AbortOnDropHandle;
 use crate::faults::misleading::Misleading;
 
 /// How a node misbehaves.
-pub enum Manner {
+pub enum Misbehaviour {
     /// It votes but withholds its block signatures: it refuses frontends, and nodes that fetch blocks as frontends do.
     Withholds,
     /// It gives wrong blocks to other nodes that fetch some.
@@ -29,15 +29,15 @@ pub struct FaultyProxy {
 
 impl FaultyProxy {
     /// In front of the node that listens at `behind`.
-    pub async fn put(at: u16, behind: u16, manner: Manner) -> Self {
+    pub async fn put(at: u16, behind: u16, misbehaviour: Misbehaviour) -> Self {
         let listener = TcpListener::bind(("127.0.0.1", at)).await.unwrap();
-        let (lies, manner) = (Arc::<AtomicU64>::default(), Arc::new(manner));
+        let (lies, misbehaviour) = (Arc::<AtomicU64>::default(), Arc::new(misbehaviour));
         let count = Arc::clone(&lies);
         let opening = async move {
             while let Ok((connection, _)) = listener.accept().await {
-                let (manner, count) = (Arc::clone(&manner), Arc::clone(&count));
+                let (misbehaviour, count) = (Arc::clone(&misbehaviour), Arc::clone(&count));
                 // An error ends only this connection.
-                tokio::spawn(async move { drop(let_in(connection, behind, &manner, &count).await) });
+                tokio::spawn(async move { drop(let_in(connection, behind, &misbehaviour, &count).await) });
             }
         };
         Self { lies, _task: AbortOnDropHandle::new(tokio::spawn(opening)) }
@@ -50,19 +50,24 @@ impl FaultyProxy {
 }
 
 /// Routes by ALPN, which the first TLS record carries unencrypted.
-async fn let_in(mut visitor: TcpStream, behind: u16, manner: &Manner, lies: &Arc<AtomicU64>) -> anyhow::Result<()> {
+async fn let_in(
+    mut visitor: TcpStream,
+    behind: u16,
+    misbehaviour: &Misbehaviour,
+    lies: &Arc<AtomicU64>,
+) -> anyhow::Result<()> {
     let mut record = vec![0; 5];
     visitor.read_exact(&mut record).await?;
     let length = usize::from(u16::from_be_bytes([record[3], record[4]]));
     record.resize(5 + length, 0);
     visitor.read_exact(&mut record[5..]).await?;
     let speaks = |protocol: &[u8]| record.windows(protocol.len()).any(|bytes| bytes == protocol);
-    match manner {
-        Manner::Withholds if speaks(ALPN_FRONTEND) => {
+    match misbehaviour {
+        Misbehaviour::Withholds if speaks(ALPN_FRONTEND) => {
             lies.fetch_add(1, Ordering::Relaxed);
             return Ok(());
         }
-        Manner::Misleads(misleading) if !speaks(ALPN_MESH) => {
+        Misbehaviour::Misleads(misleading) if !speaks(ALPN_MESH) => {
             visitor.set_nodelay(true)?;
             let (reading, writing) = visitor.into_split();
             let whole = join(std::io::Cursor::new(record).chain(reading), writing);

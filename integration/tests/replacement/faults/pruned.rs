@@ -2,7 +2,7 @@
 
 use block_store::ledger::Ledger;
 use integration::crypto_folder::PEER_MSP_ID;
-use integration::site::{PATIENCE, wait_until};
+use integration::site::{STEP_TIMEOUT, wait_until};
 use nix::sys::signal::Signal;
 use orderer_node::client::{DeliverClient, EnvelopeFactory, Seek};
 use tokio::time::timeout;
@@ -36,7 +36,7 @@ async fn a_node_warns_of_a_peer_that_needs_pruned_blocks_until_it_has_them_and_o
     let (peer, follower) = (user_of(&keys), user_of(&keys).best_effort());
     let connection = orderers.endpoint(1).connect().await.unwrap();
     let is_refused = async |reader: &EnvelopeFactory, seek: Seek| {
-        let refusal = timeout(PATIENCE, DeliverClient::open(&connection, reader, seek).await.unwrap().next())
+        let refusal = timeout(STEP_TIMEOUT, DeliverClient::open(&connection, reader, seek).await.unwrap().next())
             .await
             .unwrap()
             .unwrap_err();
@@ -57,7 +57,7 @@ async fn a_node_warns_of_a_peer_that_needs_pruned_blocks_until_it_has_them_and_o
     assert!(warning.starts_with("WARNING") && warning.contains("peer0") && warning.contains("snapshot"), "{status}");
 
     let mut blocks = DeliverClient::open(&connection, &peer, Seek::from(6)).await.unwrap();
-    assert!(timeout(PATIENCE, blocks.next()).await.unwrap().unwrap().is_some());
+    assert!(timeout(STEP_TIMEOUT, blocks.next()).await.unwrap().unwrap().is_some());
     let status = orderers.command(1, &["status"]).unwrap();
     assert!(!status.contains("a peer needs pruned blocks"), "{status}");
     assert_eq!(orderers.said(1).matches("a peer needs pruned blocks").count(), 1);

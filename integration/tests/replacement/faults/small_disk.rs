@@ -8,7 +8,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use integration::process::Process;
-use integration::site::PATIENCE;
+use integration::site::STEP_TIMEOUT;
 use integration::skip::say_skipped;
 
 /// A mounted file system, which lasts as long as this value.
@@ -41,7 +41,7 @@ impl SmallDisk {
             if holder.ended().unwrap().is_some() {
                 return skip(holder.log().trim());
             }
-            assert!(since.elapsed() < PATIENCE, "{}", holder.log());
+            assert!(since.elapsed() < STEP_TIMEOUT, "{}", holder.log());
             std::thread::sleep(Duration::from_millis(20));
         }
         let relative = folder.strip_prefix("/").expect("an absolute path");

@@ -8,7 +8,7 @@ use frontend_shim::status;
 use frontend_shim::status::TokenReport;
 use integration::client::broadcast;
 use integration::process::{Process, assert_no_panic, read_log};
-use integration::site::{PATIENCE, wait_until};
+use integration::site::{STEP_TIMEOUT, wait_until};
 use integration::{binary, settings};
 use nix::sys::signal::Signal;
 use orderer_node::client::Endpoint;
@@ -202,7 +202,7 @@ async fn a_standalone_frontend_signs_config_updates_with_a_token() {
     let refusal = format!("{:#}", broadcast(&orderers.endpoint(1), [update]).await.unwrap_err());
     assert!(refusal.contains("ServiceUnavailable"), "{refusal}");
     assert!(failure().await.is_some());
-    assert!(frontend.stop(Signal::SIGTERM, PATIENCE).unwrap().success());
+    assert!(frontend.stop(Signal::SIGTERM, STEP_TIMEOUT).unwrap().success());
     assert!(read_log(&log).contains("the PKCS#11 token is closed"), "{}", read_log(&log));
     assert_no_panic("the frontend", &read_log(&log));
 }

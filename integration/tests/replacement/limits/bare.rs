@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use integration::site::PATIENCE;
+use integration::site::STEP_TIMEOUT;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufStream};
 use tokio::time::timeout;
 
@@ -29,9 +29,9 @@ impl Bare {
         let (io, windows) = (BufStream::new(Box::new(io) as _), BTreeMap::from([(0, 65_535)]));
         let mut bare = Self { io, settings: BTreeMap::new(), windows, opened: 0, answered: 0 };
         bare.io.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").await.ok()?;
-        bare.write((SETTINGS, 0), 0, &[0, INITIAL_WINDOW_SIZE as u8, 0, 0, 0, 0]).await?;
+        bare.write(SETTINGS, 0, 0, &[0, INITIAL_WINDOW_SIZE as u8, 0, 0, 0, 0]).await?;
         bare.read().await?;
-        bare.write((SETTINGS, ACK), 0, &[]).await?;
+        bare.write(SETTINGS, ACK, 0, &[]).await?;
         Some(bare)
     }
 
@@ -49,7 +49,7 @@ impl Bare {
             let stream = 2 * self.opened + 1;
             self.opened += 1;
             self.windows.insert(stream, self.settings[&INITIAL_WINDOW_SIZE] as usize);
-            self.write((HEADERS, END_HEADERS), stream, &headers).await?;
+            self.write(HEADERS, END_HEADERS, stream, &headers).await?;
         }
         while self.answered < self.opened {
             self.read().await?;
@@ -74,14 +74,14 @@ impl Bare {
                 for of in [0, stream] {
                     self.windows.entry(of).and_modify(|window| *window -= data.len());
                 }
-                return self.write((DATA, 0), stream, data).await;
+                return self.write(DATA, 0, stream, data).await;
             }
             self.read().await?;
         }
         Some(())
     }
 
-    async fn write(&mut self, (kind, flags): (u8, u8), stream: u32, payload: &[u8]) -> Option<()> {
+    async fn write(&mut self, kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Option<()> {
         let length = (payload.len() as u32).to_be_bytes();
         self.io.write_all(&[&length[1..], &[kind, flags], &stream.to_be_bytes(), payload].concat()).await.ok()
     }
@@ -89,9 +89,9 @@ impl Bare {
     async fn read(&mut self) -> Option<()> {
         self.io.flush().await.ok()?;
         let mut head = [0; 9];
-        timeout(PATIENCE, self.io.read_exact(&mut head)).await.expect("the server goes on").ok()?;
+        timeout(STEP_TIMEOUT, self.io.read_exact(&mut head)).await.expect("the server goes on").ok()?;
         let mut payload = vec![0; number(&head[..3]) as usize];
-        timeout(PATIENCE, self.io.read_exact(&mut payload)).await.unwrap().ok()?;
+        timeout(STEP_TIMEOUT, self.io.read_exact(&mut payload)).await.unwrap().ok()?;
         let stream = number(&head[5..]);
         match head[3] {
             HEADERS if payload.first() == Some(&STATUS_200) => self.answered += 1,

@@ -6,7 +6,7 @@ use fabric_proto::block::data_hash;
 use fabric_proto::common::{Block, BlockData, BlockHeader, MetadataSignature};
 use fabric_proto::metadata::{block_metadata, metadata_value, signatures_slot};
 use futures::future::join_all;
-use integration::site::{PATIENCE, wait_until};
+use integration::site::{STEP_TIMEOUT, wait_until};
 use nix::sys::signal::Signal;
 use orderer_node::client::{DeliverClient, Seek};
 use prost::Message as _;
@@ -36,7 +36,7 @@ async fn readers_that_stop_take_a_bounded_part_of_the_memory_and_get_every_block
     // allocator keeps.
     node.has_never_had(640);
     for (number, mut reader) in (1..).zip(readers) {
-        let block = timeout(PATIENCE, reader.next()).await.unwrap().unwrap().unwrap();
+        let block = timeout(STEP_TIMEOUT, reader.next()).await.unwrap().unwrap().unwrap();
         assert!(block.entries() == entries && block.header.unwrap().number == number, "block {number}");
     }
 }

@@ -15,7 +15,7 @@ use crate::channels::quiescence::{QUIESCENCE_TIME, SHORT_QUIESCENCE};
 use crate::fabric::takeover;
 use crate::faults::lies::LIES;
 use crate::faults::misleading::Misleading;
-use crate::faults::proxy::Manner;
+use crate::faults::proxy::Misbehaviour;
 use crate::orderers::{EMBEDDED_FRONTEND, Orderers};
 use crate::upgrades::levels::LEVEL;
 
@@ -136,10 +136,10 @@ async fn set_up(number: u64, plan: &Plan) -> Orderers {
         Oddity::None => {}
         Oddity::WithoutClients(id) => serve_no_clients(&mut orderers, id..=id),
         Oddity::BehindFrontend => serve_no_clients(&mut orderers, 1..=4),
-        Oddity::Withholds(id) => orderers.lie(id, Manner::Withholds).await,
+        Oddity::Withholds(id) => orderers.lie(id, Misbehaviour::Withholds).await,
         Oddity::Misleads(id) => {
             let misleading = Misleading::new(&orderers, id, &LIES, number);
-            orderers.lie(id, Manner::Misleads(Arc::new(misleading))).await;
+            orderers.lie(id, Misbehaviour::Misleads(Arc::new(misleading))).await;
         }
     }
     orderers
@@ -147,7 +147,7 @@ async fn set_up(number: u64, plan: &Plan) -> Orderers {
 
 fn serve_no_clients(orderers: &mut Orderers, ids: RangeInclusive<u16>) {
     orderers.set(ids.clone(), EMBEDDED_FRONTEND, "false");
-    orderers.expect_closed_door(ids);
+    orderers.expect_unreachable(ids);
 }
 
 /// When an operator gives up on a late node whose group the others have deleted.

@@ -41,14 +41,14 @@ impl Life {
         let mut ids: Vec<u16> = (1..=4).collect();
         ids.sort_by_key(|id| *id != survivor);
         for id in &ids {
-            self.take_unsteadily(&recovery, ("gather", *id, &sources)).await;
+            self.take_unsteadily(&recovery, "gather", *id, &sources).await;
         }
-        recovery.is_refused(&self.orderers, ("sign", survivor, ""), "run `propose` first");
+        recovery.is_refused(&self.orderers, "sign", survivor, "", "run `propose` first");
         recovery.take(&self.orderers, "authorise", survivor, "");
-        self.take_unsteadily(&recovery, ("propose", at, "")).await;
-        recovery.is_refused(&self.orderers, ("apply", survivor, ""), "too few");
+        self.take_unsteadily(&recovery, "propose", at, "").await;
+        recovery.is_refused(&self.orderers, "apply", survivor, "", "too few");
         for id in &consenters {
-            self.take_unsteadily(&recovery, ("sign", *id, "")).await;
+            self.take_unsteadily(&recovery, "sign", *id, "").await;
             if self.random.bool() {
                 self.orderers.start_again(*id).await;
                 self.orderers.kill(*id);
@@ -56,7 +56,7 @@ impl Life {
         }
         self.random.shuffle(&mut ids);
         for id in &ids {
-            self.take_unsteadily(&recovery, ("apply", *id, "")).await;
+            self.take_unsteadily(&recovery, "apply", *id, "").await;
         }
         if let Some(frontend) = &mut self.frontend {
             let ledger = frontend.file("data").join("channels").join(CHANNEL);
@@ -95,9 +95,9 @@ impl Life {
         sources
     }
 
-    async fn take_unsteadily(&mut self, recovery: &Recovery, step: (&str, u16, &str)) {
-        recovery.interrupt(&self.orderers, step, Duration::from_millis(self.random.u64(..150))).await;
-        recovery.take(&self.orderers, step.0, step.1, step.2);
+    async fn take_unsteadily(&mut self, recovery: &Recovery, step: &str, id: u16, sources: &str) {
+        recovery.interrupt(&self.orderers, step, id, sources, Duration::from_millis(self.random.u64(..150))).await;
+        recovery.take(&self.orderers, step, id, sources);
     }
 }
 

@@ -8,7 +8,7 @@ use block_store::ledger::Ledger;
 use bytes::Bytes;
 use fabric_proto::block::{data_hash, is_config};
 use fabric_proto::common::Block;
-use integration::site::{PATIENCE, wait_until};
+use integration::site::{STEP_TIMEOUT, wait_until};
 use prost::Message as _;
 
 use super::plan::{Oddity, Step, With};
@@ -98,7 +98,7 @@ impl Life {
         let (since, mut answer) = (Instant::now(), join(self.orderers.admin(id), block).await);
         // Until it votes again, a node without its disk needs the word of all three others, and a withholder gives
         // none.
-        let may_wait = || matches!(self.plan.oddity, Oddity::Withholds(_)) && since.elapsed() < 3 * PATIENCE;
+        let may_wait = || matches!(self.plan.oddity, Oddity::Withholds(_)) && since.elapsed() < 3 * STEP_TIMEOUT;
         while answer.text().contains("Try again once the others run and vote") && may_wait() {
             tokio::time::sleep(Duration::from_millis(500)).await;
             answer = join(self.orderers.admin(id), block).await;

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use fabric_proto::common::Block;
 use integration::client::{assert_same, blocks, broadcast, key_of};
 use integration::process::tail;
-use integration::site::PATIENCE;
+use integration::site::STEP_TIMEOUT;
 use integration::verifier::{VerifiedBlock, Verifier};
 use orderer_node::client::{Content, DeliverClient, EnvelopeFactory, Position, Seek};
 use prost::Message as _;
@@ -18,15 +18,19 @@ use super::{Orderers, POLL};
 impl Orderers {
     /// Has a node take so many envelopes, once the channel is open there.
     pub async fn order(&self, id: u16, count: usize) -> Vec<Bytes> {
-        self.order_from(&self.user, id, (count, 10)).await
+        self.order_from(&self.user, id, count, 10).await
     }
 
     /// The same with envelopes of this client, of so many bytes.
-    pub async fn order_from(&self, user: &EnvelopeFactory, id: u16, (count, bytes): (usize, usize)) -> Vec<Bytes> {
+    pub async fn order_from(&self, user: &EnvelopeFactory, id: u16, count: usize, bytes: usize) -> Vec<Bytes> {
         let since = Instant::now();
         let envelopes: Vec<Bytes> = (0..count).map(|_| user.transaction_of_size(bytes)).collect();
         while let Err(error) = broadcast(&self.endpoint(id), envelopes.clone()).await {
-            assert!(since.elapsed() < PATIENCE, "orderer {id}: {error:#}\n{}", tail(&self.processes[&id].log(), 75));
+            assert!(
+                since.elapsed() < STEP_TIMEOUT,
+                "orderer {id}: {error:#}\n{}",
+                tail(&self.processes[&id].log(), 75)
+            );
             tokio::time::sleep(POLL).await;
         }
         envelopes
@@ -56,7 +60,7 @@ impl Orderers {
                 let missing: Vec<_> =
                     (0..sent.len()).filter(|at| !found.contains(&key_of(&sent[*at]))).take(50).collect();
                 assert!(
-                    since.elapsed() < PATIENCE,
+                    since.elapsed() < STEP_TIMEOUT,
                     "orderer {id}: envelopes {missing:?} are missing\n{}",
                     tail(&log, 20)
                 );
@@ -79,7 +83,7 @@ impl Orderers {
         let newest = Seek { from: Position::Newest, to: Position::Newest, content: Content::Blocks };
         let connection = self.endpoint(id).connect().await.ok()?;
         let asking = async { DeliverClient::open(&connection, &self.user, newest).await?.next().await };
-        let newest = timeout(PATIENCE, asking).await.expect("the node answers or closes").ok()??;
+        let newest = timeout(STEP_TIMEOUT, asking).await.expect("the node answers or closes").ok()??;
         blocks(&self.endpoint(id), &self.user, newest.header?.number + 1).await.ok()
     }
 }

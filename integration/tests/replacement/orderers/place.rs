@@ -4,9 +4,9 @@ use bytes::Bytes;
 use integration::binary;
 use integration::crypto_folder::CryptoFolder;
 use integration::fabric::{BlockSigners, FabricNetwork, raft_genesis};
-use integration::machine::ports::free_ports;
+use integration::folder::temporary_folder;
+use integration::machine::ports::{alone, free_ports};
 use integration::material::{self, Cutting, ORDERERS};
-use integration::network::{alone, temporary_folder};
 use tempfile::TempDir;
 use tokio::sync::{OwnedMutexGuard, Semaphore, SemaphorePermit};
 

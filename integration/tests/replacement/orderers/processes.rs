@@ -6,12 +6,12 @@ use std::time::Instant;
 use integration::binary;
 use integration::material::ORDERERS;
 use integration::process::{Process, read_log};
-use integration::site::PATIENCE;
+use integration::site::STEP_TIMEOUT;
 use nix::sys::signal::Signal;
 use skips::deadline::InTime as _;
 
 use super::{Orderers, PLACES, POLL};
-use crate::faults::proxy::{FaultyProxy, Manner};
+use crate::faults::proxy::{FaultyProxy, Misbehaviour};
 
 impl Orderers {
     /// Has it been started, and not stopped?
@@ -49,12 +49,12 @@ impl Orderers {
     }
 
     /// From now on, or from its first start on, a node misbehaves.
-    pub async fn lie(&mut self, id: u16, manner: Manner) {
+    pub async fn lie(&mut self, id: u16, misbehaviour: Misbehaviour) {
         let runs = self.runs(id);
         if runs {
             self.stop(id, Signal::SIGTERM).await;
         }
-        self.proxies.insert(id, FaultyProxy::put(self.port_of(id), self.new_port(id), manner).await);
+        self.proxies.insert(id, FaultyProxy::put(self.port_of(id), self.new_port(id), misbehaviour).await);
         if runs {
             self.start_again(id).await;
         }
@@ -98,7 +98,7 @@ impl Orderers {
     async fn serves_after(&mut self, id: u16, since: Instant, before: usize) {
         while self.processes[&id].log().matches(SERVING).count() == before {
             self.processes.get_mut(&id).unwrap().ensure_running().unwrap();
-            assert!(since.elapsed() < PATIENCE, "{}", self.processes[&id].log_tail());
+            assert!(since.elapsed() < STEP_TIMEOUT, "{}", self.processes[&id].log_tail());
             tokio::time::sleep(POLL).await;
         }
     }
@@ -116,7 +116,7 @@ impl Orderers {
     /// Waits until a node has ended by itself.
     pub async fn wait_for_end(&mut self, id: u16) -> ExitStatus {
         let mut process = self.processes.remove(&id).unwrap();
-        tokio::task::spawn_blocking(move || process.wait(PATIENCE)).await.unwrap().unwrap()
+        tokio::task::spawn_blocking(move || process.wait(STEP_TIMEOUT)).await.unwrap().unwrap()
     }
 
     /// No node has ended by itself.
@@ -140,7 +140,7 @@ impl Orderers {
     pub async fn stop(&mut self, id: u16, signal: Signal) {
         self.before_step();
         let process = self.processes.remove(&id).unwrap();
-        let stopping = move || process.stop(signal, PATIENCE);
+        let stopping = move || process.stop(signal, STEP_TIMEOUT);
         let status = tokio::task::spawn_blocking(stopping).await.unwrap().unwrap();
         // That of Fabric does not say how it ended.
         assert!(status.success() || self.stock.is_some(), "orderer {id}: {status}");

@@ -36,7 +36,7 @@ impl Orderers {
     /// At every node that runs, does not lie, and is meant to let clients in. The envelopes are added to the chain.
     pub fn assert_serving_is_true(&self) {
         let ids = self.processes.keys().filter(|id| !self.proxies.contains_key(id) && self.stock.is_none());
-        let ids = ids.filter(|id| !self.closed_doors.contains(id));
+        let ids = ids.filter(|id| !self.unreachable_nodes.contains(id));
         let nodes: Vec<_> = ids.map(|&id| (self.operations(id), self.address(id))).collect();
         let (authorities, user) = (self.authorities(), &self.user);
         let at = async |(operations, address): &(u16, String)| {
@@ -49,8 +49,8 @@ impl Orderers {
 
     /// From now on these nodes may say that they serve while their addresses let no ordinary client in: they have no
     /// frontend, listen elsewhere, require a certificate, or show one that clients refuse.
-    pub fn expect_closed_door(&mut self, ids: RangeInclusive<u16>) {
-        self.closed_doors.extend(ids);
+    pub fn expect_unreachable(&mut self, ids: RangeInclusive<u16>) {
+        self.unreachable_nodes.extend(ids);
     }
 
     /// For a test that counts blocks, or needs a channel to which nobody sends: only its end is checked.

@@ -29,7 +29,7 @@ impl Orderers {
         let place = Place::find().await;
         let cutting = Cutting { message_count_max, ..Cutting::default() };
         let genesis = material::genesis(CHANNEL, place.port, &cutting).unwrap();
-        Self::prepare_at(place, (CryptoFolder::at(&material::crypto()), None), genesis, has_admin_tls)
+        Self::prepare_at(place, CryptoFolder::at(&material::crypto()), None, genesis, has_admin_tls)
     }
 
     /// With a second TLS authority in the orderers' organisation.
@@ -41,7 +41,7 @@ impl Orderers {
         let mut profile = material::profile_of(CHANNEL, place.port, &cutting, &all).unwrap();
         profile.orderer_organizations[0].msp.tls_root_certs.push(new_tls.authority_pem.clone());
         let genesis = material::genesis_block(&profile).unwrap();
-        Self::prepare_at(place, (CryptoFolder::at(&material::crypto()), Some(new_tls)), genesis, false).started().await
+        Self::prepare_at(place, CryptoFolder::at(&material::crypto()), Some(new_tls), genesis, false).started().await
     }
 
     /// With keys made for a peer and as many nodes as there are places, of which four run.
@@ -53,7 +53,7 @@ impl Orderers {
             Release::V3 => place.genesis(&crypto, CHANNEL, 10),
             Release::V2_5 => place.raft_genesis(fabric, &crypto, BlockSigners::ThreeOfFour),
         };
-        Self::prepare_at(place, (crypto, None), genesis, true).started().await
+        Self::prepare_at(place, crypto, None, genesis, true).started().await
     }
 
     /// Orderers of Fabric itself, with keys and a first block that its tools made. Their administrators come over TLS.
@@ -71,7 +71,7 @@ impl Orderers {
             Release::V2_5 => place.raft_genesis(fabric, &crypto, BlockSigners::One),
         };
         let stock = Some(fabric.programs.clone());
-        let mut prepared = Self::prepare_at(place, (crypto, None), genesis, true);
+        let mut prepared = Self::prepare_at(place, crypto, None, genesis, true);
         (prepared.stock, prepared.sample_file) = (stock, fabric.sample_file().unwrap());
         prepared
     }
@@ -85,8 +85,8 @@ impl Orderers {
 
     /// Starts no node. Nodes are at and behind the port that this channel names, and have the keys of the test data.
     pub async fn prepare(port: u16, genesis: Bytes) -> Self {
-        let keys = (CryptoFolder::at(&material::crypto()), None);
-        Self::prepare_at(Place::at(port).await, keys, genesis, false)
+        let keys = CryptoFolder::at(&material::crypto());
+        Self::prepare_at(Place::at(port).await, keys, None, genesis, false)
     }
 
     /// With keys for as many nodes as there are places, of which four order the channel and run.
@@ -99,7 +99,7 @@ impl Orderers {
         let place = Place::find().await;
         let keys = place.new_keys();
         let genesis = place.genesis(&keys, CHANNEL, message_count_max);
-        Self::prepare_at(place, (keys, None), genesis, false)
+        Self::prepare_at(place, keys, None, genesis, false)
     }
 
     pub async fn started(mut self) -> Self {
@@ -111,7 +111,8 @@ impl Orderers {
 
     fn prepare_at(
         place: Place,
-        (keys, new_tls): (CryptoFolder, Option<NewTls>),
+        keys: CryptoFolder,
+        new_tls: Option<NewTls>,
         genesis: Bytes,
         has_admin_tls: bool,
     ) -> Self {
@@ -132,7 +133,7 @@ impl Orderers {
             stock: None,
             sample_file: binary::workspace().join("configs"),
             is_checked_before_steps: is_checked_at_every_step(),
-            closed_doors: BTreeSet::new(),
+            unreachable_nodes: BTreeSet::new(),
             processes,
             place,
         }

@@ -9,7 +9,7 @@ use integration::administration;
 use integration::client::broadcast;
 use integration::material::{ORDERER_MSP_ID, ORDERERS};
 use integration::process::tail;
-use integration::site::{PATIENCE, wait_until};
+use integration::site::{STEP_TIMEOUT, wait_until};
 use prost::Message as _;
 
 use super::{Orderers, POLL};
@@ -35,7 +35,7 @@ impl Orderers {
         let since = Instant::now();
         for id in 1..=ORDERERS {
             while !self.blocks(id).await.unwrap_or_default().iter().skip(1).any(|block| is_config(block)) {
-                assert!(since.elapsed() < PATIENCE, "orderer {id}: {}", self.processes[&id].log_tail());
+                assert!(since.elapsed() < STEP_TIMEOUT, "orderer {id}: {}", self.processes[&id].log_tail());
                 tokio::time::sleep(POLL).await;
             }
         }
@@ -45,7 +45,7 @@ impl Orderers {
     pub fn update(&self, config_block: &[u8], wish: &[&str]) -> Bytes {
         self.before_step();
         let (user, msp_id) = self.keys.user();
-        administration::ready(config_block, wish, &[self.keys.orderer_administrator()], (&user, msp_id)).unwrap()
+        administration::ready(config_block, wish, &[self.keys.orderer_administrator()], &user, msp_id).unwrap()
     }
 
     /// The newest config block that a node serves.
@@ -62,7 +62,7 @@ impl Orderers {
             if let Some(now) = self.config_block(at).await.filter(|now| *now != before) {
                 return now;
             }
-            assert!(since.elapsed() < PATIENCE, "orderer {at}: {}", tail(&self.said(at), 20));
+            assert!(since.elapsed() < STEP_TIMEOUT, "orderer {at}: {}", tail(&self.said(at), 20));
             tokio::time::sleep(POLL).await;
         }
     }
@@ -87,7 +87,7 @@ impl Orderers {
                 ["cannot serve channel", "not connected to enough nodes", "has not learnt yet", "it has moved"]
                     .iter()
                     .any(|it| why.contains(it));
-            assert!(is_early && since.elapsed() < PATIENCE, "{why}");
+            assert!(is_early && since.elapsed() < STEP_TIMEOUT, "{why}");
             tokio::time::sleep(POLL).await;
         }
     }

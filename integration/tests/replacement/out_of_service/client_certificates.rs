@@ -18,7 +18,7 @@ async fn followers_pull_over_tls_with_the_cluster_client_certificate_whatever_th
     let sent = orderers.order(1, 5).await;
     let height = orderers.check_chain_at(&[1], &sent).await;
     orderers.set(1..=1, "ORDERER_GENERAL_TLS_CLIENTAUTHREQUIRED", "true");
-    orderers.expect_closed_door(1..=1);
+    orderers.expect_unreachable(1..=1);
     orderers.crash(1).await;
 
     // Node 2 listens with a certificate that node 1 does not trust, node 3 in the clear.
@@ -61,7 +61,7 @@ async fn a_node_with_a_cluster_port_says_that_peers_do_not_trust_its_other_port(
     ] {
         orderers.set(1..=1, &format!("ORDERER_GENERAL_{name}"), &value);
     }
-    orderers.expect_closed_door(1..=1);
+    orderers.expect_unreachable(1..=1);
     orderers.start_and_join(&[1]).await;
     assert_eq!(orderers.wait_for_page(1, "/readyz?all", "has the authority of this node's TLS").await, 503);
 }
@@ -70,7 +70,7 @@ async fn a_node_with_a_cluster_port_says_that_peers_do_not_trust_its_other_port(
 async fn a_node_whose_named_certificate_has_no_authority_says_so_and_keeps_its_clients_also_after_a_renewal() {
     let mut orderers = Orderers::prepare_with_spare_keys(5).await;
     misissue_tls(&orderers.keys, 2);
-    orderers.expect_closed_door(2..=2);
+    orderers.expect_unreachable(2..=2);
     orderers.genesis = orderers.bft_genesis(&[1, 2]);
     orderers.start_and_join(&[1, 2]).await;
     orderers.wait_until_ready(1).await;
@@ -106,7 +106,7 @@ async fn a_follower_that_requires_client_certificates_admits_its_consenters_and_
     let mut orderers = Orderers::prepare_with_spare_keys(5).await;
     orderers.genesis = orderers.bft_genesis(&[1]);
     orderers.set(2..=2, "ORDERER_GENERAL_TLS_CLIENTAUTHREQUIRED", "true");
-    orderers.expect_closed_door(2..=2);
+    orderers.expect_unreachable(2..=2);
     orderers.start_and_join(&[1, 2]).await;
     orderers.wait_until_ready(1).await;
     orderers.wait_for_relation(2, "follower", "active").await;

@@ -285,7 +285,7 @@ async fn one_of_two_consenters_gives_its_signatures_after_its_removal_and_after_
     let mut orderers = Orderers::prepare_with_spare_keys(1).await;
     orderers.genesis = orderers.bft_genesis(&[1, 2]);
     orderers.set(1..=2, EMBEDDED_FRONTEND, "false");
-    orderers.expect_closed_door(1..=2);
+    orderers.expect_unreachable(1..=2);
     orderers.start_and_join(&[1, 2]).await;
     let first = frontend_of(&orderers, &orderers.genesis);
     order_through(&first, &orderers).await;

@@ -4,7 +4,7 @@ use std::fs;
 use std::process::Command;
 use std::time::Duration;
 
-use integration::site::{PATIENCE, wait_until};
+use integration::site::{STEP_TIMEOUT, wait_until};
 use integration::skip::say_skipped;
 use nix::sys::stat::Mode;
 use nix::unistd::mkfifo;
@@ -50,12 +50,12 @@ async fn commands_behind_a_step_that_hangs_are_refused_with_its_name_and_have_no
 async fn a_join_that_hangs_at_its_first_look_at_the_disk_holds_up_no_probe() {
     let orderers = lone_node(&[("TOKIO_WORKER_THREADS", "1")]).await;
     let (folder, genesis) = (orderers.data(1).join("ledger").join(OTHER), orderers.genesis_of(OTHER));
-    let Some(tracer) = delay(&orderers, 1, ("statx,newfstatat", HANG), &[folder]).await else {
+    let Some(tracer) = delay(&orderers, 1, "statx,newfstatat", HANG, &[folder]).await else {
         return say_skipped("a hung disk needs strace, and the right to trace a process");
     };
     let watching = async {
         let step = format!("channel {OTHER}: checking its join has taken");
-        let probed = timeout(PATIENCE, orderers.wait_for_page(1, "/readyz?all", &step)).await;
+        let probed = timeout(STEP_TIMEOUT, orderers.wait_for_page(1, "/readyz?all", &step)).await;
         assert_eq!(probed.ok(), Some(503));
         assert_eq!(get(orderers.operations(1), "/readyz").await.status, 200);
         drop(tracer);
@@ -70,12 +70,12 @@ async fn a_fetch_from_a_ledger_that_hangs_is_answered_with_the_file() {
     let orderers = lone_node(&[]).await;
     // So many blocks that the first one is no longer in memory.
     for height in 2..=32_u64 {
-        orderers.order_from(&orderers.user, 1, (1, 32 * 1024)).await;
+        orderers.order_from(&orderers.user, 1, 1, 32 * 1024).await;
         wait_until("the block is stored", async || Ok(orderers.info(1).await["height"] == height)).await.unwrap();
     }
     let folder = fs::read_dir(orderers.data(1).join("ledger").join(CHANNEL)).unwrap();
     let files: Vec<_> = folder.map(|entry| entry.unwrap().path()).collect();
-    let Some(tracer) = delay(&orderers, 1, ("pread64", HANG), &files).await else {
+    let Some(tracer) = delay(&orderers, 1, "pread64", HANG, &files).await else {
         return say_skipped("a hung disk needs strace, and the right to trace a process");
     };
     let path = format!("/participation/v1/channels/{CHANNEL}/blocks/1");
@@ -101,7 +101,7 @@ async fn refusal(orderers: &Orderers, arguments: &[&str]) -> String {
     let mut command = Command::new(integration::binary::orderer().unwrap());
     command.args(arguments).env_clear().envs(orderers.environment(1));
     let running = spawn_blocking(move || command.output_in_time().unwrap());
-    let output = timeout(PATIENCE * 3, running).await.expect("the command hangs").unwrap();
+    let output = timeout(STEP_TIMEOUT * 3, running).await.expect("the command hangs").unwrap();
     let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
     assert!(!output.status.success(), "{said}");
     said

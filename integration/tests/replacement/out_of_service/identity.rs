@@ -6,7 +6,7 @@ use fabric_channel::config_tree::Group;
 use fabric_proto::common::Status;
 use integration::client::answer;
 use integration::material::ORDERER_MSP_ID;
-use integration::site::{PATIENCE, wait_until};
+use integration::site::{STEP_TIMEOUT, wait_until};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::timeout;
 
@@ -128,7 +128,7 @@ async fn a_node_at_a_consenters_address_with_another_key_is_not_ready_and_a_plai
         let asked = tokio::time::timeout(Duration::from_secs(60), ingress.accept()).await;
         let (mut stream, _) = asked.expect("the address is asked").unwrap();
         stream.write_all(b"HTTP/1.1 400 Bad Request\r\n\r\n").await.unwrap();
-        _ = timeout(PATIENCE, stream.read_to_end(&mut Vec::new())).await.unwrap();
+        _ = timeout(STEP_TIMEOUT, stream.read_to_end(&mut Vec::new())).await.unwrap();
     }
     drop(ingress);
     orderers.start_and_join(&[1, 2]).await;

@@ -4,7 +4,7 @@ use std::assert_matches;
 use std::time::Instant;
 
 use integration::client::serving::is_checked_at_every_step;
-use integration::site::PATIENCE;
+use integration::site::STEP_TIMEOUT;
 use replica_host::tls::identity::load_certificates;
 use tokio::time::timeout;
 
@@ -38,14 +38,14 @@ async fn a_node_without_a_quorum_ends_strict_streams_and_refuses_envelopes_until
     let of_consenter = load_certificates(&orderers.keys.orderer(1).join("tls/server.crt")).unwrap();
     let mut consenter = orderers.read(2, &orderers.user.clone().bound_to(&of_consenter[0]), 0).await;
     assert!(
-        timeout(PATIENCE, consenter.next()).await.unwrap().unwrap().is_some(),
+        timeout(STEP_TIMEOUT, consenter.next()).await.unwrap().unwrap().is_some(),
         "a consenter that lacks blocks may be what the quorum needs"
     );
 
     orderers.process(3).resume().unwrap();
     sent.extend(orderers.order(2, 5).await);
     orderers.check_chain_at(&[2, 3, 4], &sent).await;
-    assert_eq!(timeout(PATIENCE, lenient.next()).await.unwrap().unwrap().unwrap().header.unwrap().number, height);
+    assert_eq!(timeout(STEP_TIMEOUT, lenient.next()).await.unwrap().unwrap().unwrap().header.unwrap().number, height);
 }
 
 /// With one node gone, any other that stalls for the election timeout costs the quorum.
@@ -63,7 +63,7 @@ async fn a_strict_stream_outlasts_one_node_and_ends_an_election_timeout_after_th
     orderers.kill(1);
     let killed = Instant::now();
     while let Ok(next) = timeout(ELECTION_TIMEOUT * 3 / 2, strict.next()).await {
-        assert!(killed.elapsed() < 5 * PATIENCE, "the blocks should come to an end");
+        assert!(killed.elapsed() < 5 * STEP_TIMEOUT, "the blocks should come to an end");
         assert_matches!(next, Ok(Some(_)), "the stream should go on waiting");
     }
 

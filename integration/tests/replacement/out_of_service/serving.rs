@@ -11,7 +11,7 @@ use fabric_proto::common::Status;
 use integration::client::answer;
 use integration::client::serving::is_checked_at_every_step;
 use integration::process::Process;
-use integration::site::{PATIENCE, wait_until};
+use integration::site::{STEP_TIMEOUT, wait_until};
 use integration::skip::say_skipped;
 use integration::standalone::StandaloneFrontend;
 use nix::sys::signal::Signal;
@@ -51,7 +51,7 @@ async fn a_consenter_and_a_follower_say_so_when_wiped_nodes_have_gone_on_with_an
         orderers.check_chain_at(&[1], &sent).await;
     }
     orderers.start_again(4).await;
-    orderers.all_signals_say(4, ("stuck", "forked"), "(node 1, node 2, node 3)").await;
+    orderers.all_signals_say(4, "stuck", "forked", "(node 1, node 2, node 3)").await;
     orderers.wait_for_page(1, "/status.json", "has other blocks than this node").await;
 
     orderers.stop(4, Signal::SIGTERM).await;
@@ -97,7 +97,7 @@ async fn below_level_5_a_channel_that_was_removed_everywhere_and_joined_again_ta
     for id in [3, 4] {
         assert_eq!(delete(orderers.admin(id), CHANNEL).await.status, 204);
     }
-    orderers.all_signals_say(1, ("waiting", "too_few_sign"), "node 3, node 4").await;
+    orderers.all_signals_say(1, "waiting", "too_few_sign", "node 3, node 4").await;
     let refuses = async || Ok(frontend.log().contains("too few of its nodes serve it"));
     wait_until("the frontend refuses envelopes", refuses).await.unwrap();
     drop(frontend);
@@ -110,7 +110,7 @@ async fn below_level_5_a_channel_that_was_removed_everywhere_and_joined_again_ta
     }
     let frontend = StandaloneFrontend::for_channel(&orderers.genesis).unwrap();
     for id in 1..=4 {
-        orderers.all_signals_say(id, ("stuck", "blocks_unavailable"), "blocks 1 to 1 are missing").await;
+        orderers.all_signals_say(id, "stuck", "blocks_unavailable", "blocks 1 to 1 are missing").await;
         let serves_other = async || Ok(orderers.readyz(id, ["", "?channel=other", "?all"]).await == [200, 200, 503]);
         wait_until("it is ready for the other channel alone", serves_other).await.unwrap();
     }
@@ -124,7 +124,7 @@ async fn below_level_5_a_channel_that_was_removed_everywhere_and_joined_again_ta
 
     let before = orderers.section(1, "ordering").await[0]["delivered"].as_u64();
     let has_checkpoint = async || {
-        orderers.order_from(&other, 1, (1, 10)).await;
+        orderers.order_from(&other, 1, 1, 10).await;
         Ok(orderers.section(1, "ordering").await[0]["stable_checkpoint"].as_u64() > before)
     };
     wait_until("the group takes checkpoints", has_checkpoint).await.unwrap();
@@ -156,7 +156,7 @@ async fn a_node_restored_from_before_a_move_is_ready_only_when_it_votes_in_the_p
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    tokio::time::timeout(integration::site::PATIENCE, is_ready).await.unwrap();
+    tokio::time::timeout(integration::site::STEP_TIMEOUT, is_ready).await.unwrap();
     let groups = orderers.section(4, "ordering").await;
     assert!(groups[0]["group"] == present && groups[0]["is_silent"] == false, "{groups}");
     assert!(orderers.info(4).await["height"].as_u64() >= Some(height));
@@ -234,13 +234,13 @@ async fn come_back_from_backups(first: Option<usize>) -> (Orderers, u64) {
         assert_eq!(orderers.answer(id).await.0, Status::ServiceUnavailable);
     }
     for id in 1..=4 {
-        orderers.all_signals_say(id, ("stuck", "journals_lost"), "Do not remove the channel").await;
+        orderers.all_signals_say(id, "stuck", "journals_lost", "Do not remove the channel").await;
         assert_eq!(orderers.readyz(id, [""]).await, [503]);
         assert_eq!(orderers.said(id).matches("a quorum of this ordering group has the same chain").count(), 1);
     }
     let connection = orderers.endpoint(1).connect().await.unwrap();
     let mut peer = DeliverClient::open(&connection, &orderers.user, Seek::range(4, height - 1)).await.unwrap();
-    assert!(timeout(PATIENCE, peer.next()).await.unwrap().unwrap().is_some(), "peers still get what there is");
+    assert!(timeout(STEP_TIMEOUT, peer.next()).await.unwrap().unwrap().is_some(), "peers still get what there is");
     (orderers, height)
 }
 
@@ -258,7 +258,7 @@ async fn a_node_whose_ledger_is_slow_says_that_it_is_behind_and_lets_its_peers_g
     let peer = orderers.read(4, &orderers.user, height).await;
     let clients = Clients::wandering(&orderers, &[1, 2], 2, Duration::from_millis(100));
     assert_eq!(end_of(peer).await.1, UNAVAILABLE);
-    orderers.all_signals_say(4, ("waiting", "behind"), "this node is behind").await;
+    orderers.all_signals_say(4, "waiting", "behind", "this node is behind").await;
     assert_eq!([orderers.readyz(4, [""]).await, orderers.readyz(1, ["?all"]).await], [[503], [200]]);
     clients.stop().await;
 }
@@ -275,7 +275,7 @@ async fn a_hung_sync_of_a_journal_or_of_a_followers_ledger_is_named_until_it_end
     let mut tracers = Vec::new();
     for (id, files) in [(4, &journal[..]), (5, &[])] {
         assert_eq!(orderers.wait_for_page(id, "/readyz?all", "\"OK\"").await, 200);
-        let Some(tracer) = delay(&orderers, id, (SYNCS, Duration::from_secs(600)), files).await else {
+        let Some(tracer) = delay(&orderers, id, SYNCS, Duration::from_secs(600), files).await else {
             return say_skipped("a hung disk needs strace, and the right to trace a process");
         };
         tracers.push(tracer);
@@ -302,7 +302,7 @@ async fn nobody_counts_on_a_consenter_whose_disk_hangs_while_the_channel_is_idle
     orderers.check_chain(&orderers.order(1, 1).await).await;
     let may_stop = async || Ok(get(orderers.operations(1), "/ok-to-stop").await.status == 200);
     wait_until("node 1 may stop", may_stop).await.unwrap();
-    let Some(_tracer) = delay(&orderers, 4, (SYNCS, Duration::from_secs(600)), &[]).await else {
+    let Some(_tracer) = delay(&orderers, 4, SYNCS, Duration::from_secs(600), &[]).await else {
         return say_skipped("a hung disk needs strace, and the right to trace a process");
     };
     // A join uses the disk, and needs no decision.
@@ -370,8 +370,7 @@ async fn a_slow_deletion_holds_up_neither_probes_nor_other_channels() {
     let sent = orderers.order(1, 1).await;
     assert_eq!(join(orderers.admin(1), &orderers.genesis_of(OTHER)).await.status, 201);
     let removed = orderers.data(1).join("removed").join(format!("{OTHER}.0"));
-    let Some(tracer) =
-        delay(&orderers, 1, ("unlinkat", Duration::from_secs(600)), std::slice::from_ref(&removed)).await
+    let Some(tracer) = delay(&orderers, 1, "unlinkat", Duration::from_secs(600), std::slice::from_ref(&removed)).await
     else {
         return say_skipped("a slow deletion needs strace, and the right to trace a process");
     };
@@ -573,7 +572,7 @@ impl Orderers {
         }
         let (msp, msp_id) = self.keys.user();
         let user = EnvelopeFactory::load(ChannelId::new(OTHER).unwrap(), &msp, msp_id).unwrap();
-        self.order_from(&user, 1, (1, 10)).await;
+        self.order_from(&user, 1, 1, 10).await;
         user
     }
 
@@ -587,7 +586,7 @@ impl Orderers {
 
     /// Waits for this verdict on the test channel. Broadcast, `osnadmin`, `/readyz` and the gauge must then say the
     /// same, with these words.
-    pub async fn all_signals_say(&self, id: u16, (state, reason): (&str, &str), words: &str) {
+    pub async fn all_signals_say(&self, id: u16, state: &str, reason: &str, words: &str) {
         let ask = async || {
             let all = self.section(id, "service").await;
             all.as_array().unwrap().iter().find(|it| it["channel"] == CHANNEL).unwrap().clone()
@@ -625,14 +624,15 @@ impl Orderers {
 /// The group must be faster than that even on a busy machine, where it cuts only one or two blocks a second.
 async fn slow_down_ledger(orderers: &Orderers, id: u16) -> Option<Process> {
     let files = [orderers.data(id).join(format!("ledger/{CHANNEL}/blocks-000000.seg"))];
-    delay(orderers, id, (WRITES, Duration::from_secs(2)), &files).await
+    delay(orderers, id, WRITES, Duration::from_secs(2), &files).await
 }
 
 /// The same for any system calls: those on these files, or all if none is named.
 pub(super) async fn delay(
     orderers: &Orderers,
     id: u16,
-    (calls, by): (&str, Duration),
+    calls: &str,
+    by: Duration,
     files: &[PathBuf],
 ) -> Option<Process> {
     let mut command = Command::new("strace");

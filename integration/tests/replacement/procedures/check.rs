@@ -5,11 +5,11 @@ use std::time::Duration;
 use integration::client::answer;
 use integration::material::{self, Cutting};
 
-use super::{Running, wait_for_warning};
+use super::{DocumentedCommand, Running, wait_for_warning};
 use crate::admin::{delete, join};
 use crate::orderers::{CHANNEL, EMBEDDED_FRONTEND, Orderers};
 
-pub(super) const CHECK: (&str, &str) = ("channels.md", "check");
+pub(super) const CHECK: DocumentedCommand = DocumentedCommand { page: "channels.md", block: "check" };
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_channel_passes_only_when_every_consenter_and_endpoint_does_its_work() {
@@ -44,7 +44,7 @@ async fn settings_that_may_shut_out_peers_are_named_and_fail_nothing() {
     let mut orderers = Orderers::prepare_with_spare_keys(1).await;
     orderers.genesis = orderers.bft_genesis(&[1]);
     orderers.set(1..=1, "ORDERER_GENERAL_TLS_CLIENTAUTHREQUIRED", "true");
-    orderers.expect_closed_door(1..=1);
+    orderers.expect_unreachable(1..=1);
     orderers.set(1..=1, "ORDERER_GENERAL_MAXRECVMSGSIZE", "20000");
     orderers.start_and_join(&[1]).await;
     for _ in 0..5 {
@@ -81,7 +81,7 @@ async fn a_node_without_a_frontend_warns_of_an_endpoint_at_its_address() {
     let mut orderers = Orderers::prepare_with_spare_keys(1).await;
     orderers.genesis = orderers.bft_genesis(&[1]);
     orderers.set(1..=1, EMBEDDED_FRONTEND, "false");
-    orderers.expect_closed_door(1..=1);
+    orderers.expect_unreachable(1..=1);
     orderers.start_and_join(&[1]).await;
     wait_for_warning(&orderers, 1, "which serves no clients").await;
 }

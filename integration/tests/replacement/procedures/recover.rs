@@ -15,14 +15,14 @@ use replica_host::journal::{Journal, JournalOptions};
 
 use super::check::CHECK;
 use super::renew::{RENEW, sign_and_wrap};
-use super::{Running, all_succeed};
+use super::{DocumentedCommand, Running, all_succeed};
 use crate::channels::renewal::{renew, renew_tls_key};
 use crate::fabric::release::Fabric;
 use crate::fabric::stage::Stage;
 use crate::faults::operators::joining;
 use crate::orderers::{CHANNEL, Orderers};
 
-const RECOVER: (&str, &str) = ("disaster-recovery.md", "recover");
+const RECOVER: DocumentedCommand = DocumentedCommand { page: "disaster-recovery.md", block: "recover" };
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long tier: slow"]

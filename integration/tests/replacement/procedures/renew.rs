@@ -10,7 +10,7 @@ use prost::Message as _;
 use replica_host::tls::identity::load_certificates;
 use replica_host::tls::{self, ALPN_GRPC, ServerTrust};
 
-use super::{Running, wait_for_warning, warnings};
+use super::{DocumentedCommand, Running, wait_for_warning, warnings};
 use crate::admin::get;
 use crate::channels::renewal::{
     YEAR, enrol, expire_tls, expire_tls_authority, misissue_tls, misname_tls, renew, renew_tls, renew_tls_for,
@@ -18,7 +18,7 @@ use crate::channels::renewal::{
 };
 use crate::orderers::{CHANNEL, Orderers};
 
-pub(super) const RENEW: (&str, &str) = ("consenters.md", "renew");
+pub(super) const RENEW: DocumentedCommand = DocumentedCommand { page: "consenters.md", block: "renew" };
 
 #[tokio::test(flavor = "multi_thread")]
 async fn all_nodes_take_new_certificates_and_tls_keys_without_a_restart_and_the_channel_names_them() {
@@ -108,7 +108,7 @@ async fn on_etcdraft_blocks_are_signed_with_the_new_certificates_and_what_would_
     let old = fs::read(&file).unwrap();
     misissue_tls(&orderers.keys, 4);
     fs::write(&file, [fs::read(&file).unwrap(), old].concat()).unwrap();
-    orderers.expect_closed_door(4..=4);
+    orderers.expect_unreachable(4..=4);
     orderers.start_again(4).await;
     assert_eq!(orderers.wait_for_page(4, "/readyz?all", "so peers refuse it").await, 503);
     assert_eq!(orderers.wait_for_page(4, "/readyz", "so peers refuse it").await, 503);

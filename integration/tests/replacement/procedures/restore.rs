@@ -5,19 +5,19 @@ use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::process::Command;
 
 use integration::crypto_folder::PEER_MSP_ID;
-use integration::site::{PATIENCE, in_time, wait_until};
+use integration::site::{STEP_TIMEOUT, in_time, wait_until};
 use integration::skip::say_skipped;
 use nix::sys::signal::Signal;
 use orderer_node::client::{DeliverClient, Seek};
 use skips::deadline::InTime as _;
 use tokio::time::timeout;
 
-use super::Running;
+use super::{DocumentedCommand, Running};
 use crate::admin::join;
 use crate::faults::operators::joining;
 use crate::orderers::{CHANNEL, Orderers, user_of};
 
-const RESTORE: (&str, &str) = ("backup-and-recovery.md", "restore");
+const RESTORE: DocumentedCommand = DocumentedCommand { page: "backup-and-recovery.md", block: "restore" };
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long tier: slow"]
@@ -253,7 +253,7 @@ async fn a_lone_consenter_that_has_begun_a_second_chain_warns_of_a_peer_that_is_
     let (of_client, of_one_block) = ((&orderers.user, Seek::from(900)), (&peer, Seek::range(800, 800)));
     for (reader, seek) in [of_client, of_one_block, (&peer, Seek::from(height))] {
         assert!(
-            timeout(PATIENCE, DeliverClient::open(&connection, reader, seek).await.unwrap().next())
+            timeout(STEP_TIMEOUT, DeliverClient::open(&connection, reader, seek).await.unwrap().next())
                 .await
                 .unwrap()
                 .is_err()

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use fabric_proto::common::Block;
 use integration::binary;
 use integration::client::broadcast;
-use integration::site::{PATIENCE, in_time, wait_until};
+use integration::site::{STEP_TIMEOUT, in_time, wait_until};
 use integration::verifier::Verifier;
 use orderer_node::client::{Content, DeliverClient, Position, Seek};
 use prost::Message as _;
@@ -271,7 +271,7 @@ async fn deliver(network: &Network, id: u16, channel: &str, seek: Seek) -> Deliv
 }
 
 async fn next(blocks: &mut DeliverClient) -> Block {
-    tokio::time::timeout(PATIENCE, blocks.next()).await.expect("a block in time").unwrap().unwrap()
+    tokio::time::timeout(STEP_TIMEOUT, blocks.next()).await.expect("a block in time").unwrap().unwrap()
 }
 
 async fn wait_for(network: &Network, what: &str, is_so: impl Fn(&Value) -> bool) {

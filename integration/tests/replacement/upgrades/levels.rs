@@ -125,14 +125,14 @@ async fn an_administrator_with_a_teletex_unit_is_served_and_a_new_member_holds_t
     let administrator = administrator_with_a_teletex_unit(&orderers);
     let (user, (submitter, msp_id)) = (user_of(&administrator), orderers.keys.user());
     let wish = ["batch-size", "--max-messages", "3"];
-    let update = administration::ready(&orderers.genesis, &wish, &[administrator], (&submitter, msp_id)).unwrap();
+    let update = administration::ready(&orderers.genesis, &wish, &[administrator], &submitter, msp_id).unwrap();
     let frontend =
         StandaloneFrontend::start_with(&frontend_shim().unwrap(), &orderers.keys.orderer(1), &orderers.genesis)
             .unwrap();
     wait_until("the frontend is there", async || Ok(frontend.is_open(0).await)).await.unwrap();
     let ([standalone, ..], envelope) = (frontend.endpoints().unwrap(), user.transaction_of_size(10));
     orderers.restart_with(&[(LEVEL, "2")]).await;
-    sent.extend(orderers.order_from(&user, 1, (5, 10)).await);
+    sent.extend(orderers.order_from(&user, 1, 5, 10).await);
     let is_taken = async || Ok(broadcast(&standalone, [envelope.clone()]).await.is_ok());
     wait_until("the frontend takes the envelope", is_taken).await.unwrap();
     sent.push(envelope);
@@ -151,7 +151,7 @@ async fn an_administrator_with_a_teletex_unit_is_served_and_a_new_member_holds_t
     orderers.crash(5).await;
     wait_for_line(&orderers, 5, "level 2").await;
     orderers.wait_until_ready(5).await;
-    sent.extend(orderers.order_from(&user, 5, (5, 10)).await);
+    sent.extend(orderers.order_from(&user, 5, 5, 10).await);
     orderers.check_chain_at(&[1, 5], &sent).await;
 }
 

@@ -306,18 +306,20 @@ async fn a_recovery_without_one_key_is_refused_before_any_fence_and_succeeds_wit
     recovery.take(&orderers, "authorise", 1, "");
     recovery.is_refused(
         &orderers,
-        ("propose", 1, ""),
+        "propose",
+        1,
+        "",
         "needs 5 of its 5 consenters, and `gather` has not been run for consenter 5",
     );
-    recovery.is_refused(&orderers, ("gather", 1, "--without 9"), "no such consenter");
-    recovery.is_refused(&orderers, ("gather", 1, "--without 4 --without 5"), "cannot do without them");
+    recovery.is_refused(&orderers, "gather", 1, "--without 9", "no such consenter");
+    recovery.is_refused(&orderers, "gather", 1, "--without 4 --without 5", "cannot do without them");
     recovery.take(&orderers, "gather", 1, "--without 5");
 
     // Certificates that the channel does not accept.
     orderers.set(3..=4, "ORDERER_GENERAL_LOCALMSPID", "Typo");
     (3..=4).for_each(|id| drop(recovery.take(&orderers, "gather", id, "")));
     recovery.take(&orderers, "authorise", 1, "");
-    recovery.is_refused(&orderers, ("propose", 1, ""), "MSP Typo is not defined");
+    recovery.is_refused(&orderers, "propose", 1, "", "MSP Typo is not defined");
     assert!((1..=4).all(|id| !orderers.data(id).join("joined/FENCED").exists()));
     orderers.set(3..=4, "ORDERER_GENERAL_LOCALMSPID", ORDERER_MSP_ID);
     (3..=4).for_each(|id| drop(recovery.take(&orderers, "gather", id, "")));

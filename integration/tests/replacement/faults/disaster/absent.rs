@@ -15,7 +15,7 @@ use crate::orderers::{CHANNEL, Orderers};
 #[ignore = "long tier: slow"]
 async fn a_node_with_abandoned_blocks_is_told_to_move_its_ledger_away_and_then_recovers_without_a_start() {
     let (orderers, recovery, sent) = recovered_without_node_4().await;
-    recovery.is_refused(&orderers, ("gather", 4, ""), "move the channel's folder out of `ledger`");
+    recovery.is_refused(&orderers, "gather", 4, "", "move the channel's folder out of `ledger`");
     mend_node_4(orderers, &recovery, sent).await;
 }
 

@@ -33,12 +33,12 @@ use crate::orderers::{CHANNEL, Orderers};
 async fn an_empty_node_keeps_nothing_of_an_endpoint_whose_chain_does_not_lead_to_the_join_block() {
     let orderers = Orderers::prepare_cutting(5, false).await;
     let genesis = Block::decode(orderers.genesis.clone()).unwrap();
-    let config = with_entry(&orderers, &genesis, 3, (genesis.entries()[0].clone(), 1));
+    let config = with_entry(&orderers, &genesis, 3, genesis.entries()[0].clone(), 1);
     fs::write(orderers.file("config.block"), config.encode_to_vec()).unwrap();
     let (recovery, join) = (Recovery::new(&orderers, "recovery"), joining(orderers.file("config.block")));
 
     let _forged = Served::whole(&[Block::decode(orderers.another_genesis()).unwrap()]).at(&orderers, 1).await;
-    recovery.is_refused(&orderers, ("gather", 4, &join), "no source has the certified chain");
+    recovery.is_refused(&orderers, "gather", 4, &join, "no source has the certified chain");
     let _correct = Served::whole(&[genesis, config]).at(&orderers, 2).await;
     let said = recovery.take(&orderers, "gather", 4, &join);
     assert!(said.contains("the certified chain ends with block 1"), "{said}");

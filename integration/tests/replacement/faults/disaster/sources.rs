@@ -49,28 +49,30 @@ async fn only_one_certified_chain_is_gathered_and_signers_start_over_when_a_high
     fs::write(orderers.file("later.block"), later.encode_to_vec()).unwrap();
     recovery.is_refused(
         &orderers,
-        ("gather", 4, &joining(orderers.file("later.block"))),
+        "gather",
+        4,
+        &joining(orderers.file("later.block")),
         "only the genesis block can vouch",
     );
     for link in ["lock", "ledger/link"].map(|name| recovery.folder.join(CHANNEL).join(name)) {
         drop(fs::remove_file(&link));
         std::os::unix::fs::symlink(orderers.file("elsewhere"), &link).unwrap();
-        recovery.is_refused(&orderers, ("gather", 1, ""), "is a symbolic link");
+        recovery.is_refused(&orderers, "gather", 1, "", "is a symbolic link");
         fs::remove_file(link).unwrap();
     }
     let forged = files("forged", &[after(&orderers, &chain[3], 2)]);
-    recovery.is_refused(&orderers, ("gather", 1, &forged), "the signatures do not satisfy");
+    recovery.is_refused(&orderers, "gather", 1, &forged, "the signatures do not satisfy");
     let other = after(&orderers, &chain[2], 3);
     let [ours, theirs] = [&chain[3], &other].map(|block| hex::encode(block.header.as_ref().unwrap().hash()));
     let both = format!("two chains differ at block 3: it has the hash {ours} here and {theirs} there");
     let longer = after(&orderers, &other, 3);
     for source in [files("as-long", &[other]), files("longer", &[longer])] {
-        recovery.is_refused(&orderers, ("gather", 1, &source), &both);
+        recovery.is_refused(&orderers, "gather", 1, &source, &both);
     }
 
     ["authorise", "propose", "sign"].into_iter().for_each(|step| drop(recovery.take(&orderers, step, 1, "")));
     recovery.take(&orderers, "gather", 2, &format!("{join} {}", files("late", &chain[4..])));
-    recovery.is_refused(&orderers, ("sign", 2, ""), "knows another block 4");
+    recovery.is_refused(&orderers, "sign", 2, "", "knows another block 4");
     recovery.take(&orderers, "gather", 3, &join);
     recovery.take(&orderers, "propose", 2, "");
     (1..=3).for_each(|id| drop(recovery.take(&orderers, "sign", id, "")));
@@ -84,7 +86,7 @@ async fn a_named_source_is_never_changed_and_is_refused_if_it_holds_something_el
     let source = orderers.file("source");
     let dir = PathBuf::from(&source).join(CHANNEL);
     let [ledgers, blocks] = ["--ledgers", "--blocks"].map(|option| format!("{join} {option} {source}"));
-    let is_refused = |options: &str, words: &str| recovery.is_refused(&orderers, ("gather", 1, options), words);
+    let is_refused = |options: &str, words: &str| recovery.is_refused(&orderers, "gather", 1, options, words);
     let contents = || -> BTreeMap<_, _> {
         let paths = fs::read_dir(&dir).unwrap().map(|entry| entry.unwrap().path());
         paths.map(|path| (path.clone(), fs::read(path).unwrap())).collect()
@@ -128,7 +130,7 @@ async fn a_source_that_is_read_later_gives_the_block_that_is_damaged_in_an_earli
         &PathBuf::from(&source).join(CHANNEL).join("blocks-000000.seg"),
     );
     let damaged = format!("{join} --ledgers {source}");
-    recovery.is_refused(&orderers, ("gather", 1, &damaged), "its block 2 is damaged: name a source");
+    recovery.is_refused(&orderers, "gather", 1, &damaged, "its block 2 is damaged: name a source");
     let said = recovery.take(&orderers, "gather", 1, &format!("{damaged} --ledgers {backup}"));
     assert!(said.contains("the certified chain ends with block 4"), "{said}");
 }
@@ -160,7 +162,7 @@ async fn a_source_may_have_lost_any_block_that_another_one_has() {
         (3, format!("--blocks {holed}"), "it lacks block 2", format!("--blocks {archive}")),
     ] {
         let [alone, together] = ["alone", "together"].map(|name| Recovery::new(&orderers, &format!("{name}-{id}")));
-        alone.is_refused(&orderers, ("gather", id, &format!("{join} {damaged}")), words);
+        alone.is_refused(&orderers, "gather", id, &format!("{join} {damaged}"), words);
         let said = together.take(&orderers, "gather", id, &format!("{join} {damaged} {other}"));
         assert!(said.contains("the certified chain ends with block 4"), "{damaged}: {said}");
     }
@@ -187,7 +189,7 @@ async fn an_archive_file_may_be_damaged_in_any_part_if_another_source_has_the_bl
         // A folder stands for a file that the disk cannot read.
         bytes.map_or_else(|| fs::create_dir(&file), |bytes| fs::write(&file, bytes)).unwrap();
         let alone = format!("{join} {}", damaged[number - 1]);
-        recovery.is_refused(&orderers, ("gather", 1, &alone), &format!("its block {number} is damaged"));
+        recovery.is_refused(&orderers, "gather", 1, &alone, &format!("its block {number} is damaged"));
     }
     let sources = format!("{join} {} {}", damaged.join(" "), archive_source(&orderers, &chain));
     let said = recovery.take(&orderers, "gather", 2, &sources);
@@ -209,7 +211,7 @@ async fn an_archive_whose_last_file_has_another_header_is_refused_with_the_file_
     ] {
         fs::write(&file, block.encode_to_vec()).unwrap();
         let words = format!("{file} does not fit this chain (block 3: {why}): move that file out of the archive");
-        recovery.is_refused(&orderers, ("gather", 1, &sources), &words);
+        recovery.is_refused(&orderers, "gather", 1, &sources, &words);
     }
     fs::remove_file(&file).unwrap();
     let said = recovery.take(&orderers, "gather", 1, &sources);
@@ -258,7 +260,7 @@ async fn a_damaged_newest_block_does_not_hide_that_a_source_has_another_chain() 
     drop(write_ledger(&forked, &other, Ledger::close_segment));
     destroy(format!("{forked}/{CHANNEL}/blocks-000002.seg"), &other[2]);
     let sources = format!("{join} --ledgers {whole} --ledgers {forked}");
-    recovery.is_refused(&orderers, ("gather", 1, &sources), "two chains differ at block 1");
+    recovery.is_refused(&orderers, "gather", 1, &sources, "two chains differ at block 1");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -370,7 +372,7 @@ async fn a_pruned_source_is_read_again_once_the_blocks_that_a_node_takes_back_re
     let (chain, pruned) = (chain_up_to(&orderers, 6), orderers.file("pruned"));
     let backup = damaged_segment(&orderers, &chain, &orderers.data(1).join("ledger").join(CHANNEL).join(SET_ASIDE));
     write_ledger(&pruned, &chain, Ledger::sync).prune(5, b"{}").unwrap();
-    recovery.is_refused(&orderers, ("gather", 1, &format!("--ledgers {pruned}")), "it lacks block 2");
+    recovery.is_refused(&orderers, "gather", 1, &format!("--ledgers {pruned}"), "it lacks block 2");
     let said = recovery.take(&orderers, "gather", 1, &format!("--ledgers {pruned} --ledgers {backup}"));
     assert!(said.contains("the certified chain ends with block 6"), "{said}");
 }
@@ -400,7 +402,7 @@ async fn a_gather_that_has_failed_before_it_skipped_a_gap_is_repeated_with_the_s
     let chain = chain_up_to(&orderers, 6);
     recovery.take(&orderers, "gather", 1, &format!("{join} {}", pruned_source(&orderers, &chain, 5)));
     let (archive, down) = (archive_source(&orderers, &chain[..3]), format!("--orderer {}", orderers.address(4)));
-    recovery.is_refused(&orderers, ("gather", 2, &format!("{join} {archive} {down}")), "has height 3");
+    recovery.is_refused(&orderers, "gather", 2, &format!("{join} {archive} {down}"), "has height 3");
     let said = recovery.take(&orderers, "gather", 2, &archive);
     assert!(said.contains("this node has height 3") && said.contains("now begins at block 5"), "{said}");
     assert!(said.contains("the certified chain ends with block 6"), "{said}");
@@ -416,7 +418,7 @@ async fn a_node_that_is_told_to_give_the_genesis_block_skips_the_gap_with_it() {
     fs::write(orderers.file("later.block"), later.encode_to_vec()).unwrap();
     let sources = format!("{} {}", pruned_source(&orderers, &chain, 5), archive_source(&orderers, &chain[..3]));
     let [later, genesis] = ["later.block", "genesis.block"].map(|name| joining(orderers.file(name)) + &sources);
-    recovery.is_refused(&orderers, ("gather", 1, &later), "give the genesis block with --join");
+    recovery.is_refused(&orderers, "gather", 1, &later, "give the genesis block with --join");
     fs::remove_file(orderers.data(1).join(format!("joined/{CHANNEL}.block"))).unwrap();
     let said = recovery.take(&orderers, "gather", 1, &genesis);
     assert!(said.contains("the certified chain ends with block 6"), "{said}");
@@ -433,9 +435,9 @@ async fn a_ledger_skips_no_gap_while_it_has_a_block_that_no_named_source_has() {
     let unsigned = Block { metadata: None, ..chain[2].clone() };
     fs::write(format!("{}/{CHANNEL}/2.block", orderers.file("below-4")), unsigned.encode_to_vec()).unwrap();
     for other in [String::new(), archive_source(&orderers, &chain[..3]), archive] {
-        recovery.is_refused(&orderers, ("gather", 1, &format!("{pruned} {other}")), "it lacks block 4");
+        recovery.is_refused(&orderers, "gather", 1, &format!("{pruned} {other}"), "it lacks block 4");
     }
-    recovery.is_refused(&orderers, ("gather", 1, &pruned), "move the shorter ledger away, and keep it");
+    recovery.is_refused(&orderers, "gather", 1, &pruned, "move the shorter ledger away, and keep it");
     let ledger = Ledger::open(&orderers.data(1).join("ledger").join(CHANNEL)).unwrap();
     assert_eq!((ledger.first(), ledger.certified_height()), (0, 4));
 }
@@ -445,13 +447,13 @@ async fn a_pruned_source_that_lacks_a_gathered_config_block_does_not_replace_the
     let orderers = Orderers::prepare_cutting(5, false).await;
     let (recovery, join) = (Recovery::new(&orderers, "recovery"), joining(orderers.file("genesis.block")));
     let mut chain = chain_up_to(&orderers, 0);
-    chain.push(with_entry(&orderers, &chain[0], 3, (chain[0].entries()[0].clone(), 1)));
-    chain.push(with_entry(&orderers, &chain[1], 3, (orderers.user.transaction_of_size(10), 1)));
+    chain.push(with_entry(&orderers, &chain[0], 3, chain[0].entries()[0].clone(), 1));
+    chain.push(with_entry(&orderers, &chain[1], 3, orderers.user.transaction_of_size(10), 1));
     // It keeps blocks 0 and 4, so none of its blocks shows another hash.
     let abandoned = pruned_source(&orderers, &chain_up_to(&orderers, 6), 5);
 
     let sources = format!("{join} {} {abandoned}", archive_source(&orderers, &chain));
-    recovery.is_refused(&orderers, ("gather", 1, &sources), "two chains differ: block 1 is a config block here");
+    recovery.is_refused(&orderers, "gather", 1, &sources, "two chains differ: block 1 is a config block here");
     let ledger = Ledger::open(&orderers.data(1).join("ledger").join(CHANNEL)).unwrap();
     assert_eq!((ledger.first(), ledger.certified_height()), (0, 3));
 }
@@ -461,17 +463,17 @@ async fn a_later_join_block_needs_a_whole_source_and_a_join_block_that_is_not_us
     let orderers = Orderers::prepare_cutting(5, false).await;
     let (recovery, join) = (Recovery::new(&orderers, "recovery"), joining(orderers.file("config.block")));
     let mut chain = chain_up_to(&orderers, 0);
-    chain.push(with_entry(&orderers, &chain[0], 3, (chain[0].entries()[0].clone(), 1)));
+    chain.push(with_entry(&orderers, &chain[0], 3, chain[0].entries()[0].clone(), 1));
     for _ in 2..=5 {
-        chain.push(with_entry(&orderers, chain.last().unwrap(), 3, (orderers.user.transaction_of_size(10), 1)));
+        chain.push(with_entry(&orderers, chain.last().unwrap(), 3, orderers.user.transaction_of_size(10), 1));
     }
     fs::write(orderers.file("config.block"), chain[1].encode_to_vec()).unwrap();
     let pruned = pruned_source(&orderers, &chain, 4);
     let [short, whole] = [3, 4].map(|end| archive_source(&orderers, &chain[..end]));
 
-    recovery.is_refused(&orderers, ("gather", 1, &format!("{join} {pruned} {short}")), "only the genesis block can");
+    recovery.is_refused(&orderers, "gather", 1, &format!("{join} {pruned} {short}"), "only the genesis block can");
     let genesis = joining(orderers.file("genesis.block"));
-    recovery.is_refused(&orderers, ("gather", 1, &format!("{genesis} {pruned}")), "genesis.block is not used");
+    recovery.is_refused(&orderers, "gather", 1, &format!("{genesis} {pruned}"), "genesis.block is not used");
     let said = recovery.take(&orderers, "gather", 2, &format!("{join} {pruned} {whole}"));
     assert!(said.contains("the certified chain ends with block 5"), "{said}");
 }
@@ -486,7 +488,7 @@ async fn a_pruned_node_names_the_ledger_to_move_away_if_the_folder_ends_before_i
     recovery.take(&orderers, "gather", 2, &format!("{join} {}", archive_source(&orderers, &chain[..3])));
 
     let shared = recovery.folder.join(CHANNEL).join("ledger");
-    recovery.is_refused(&orderers, ("gather", 1, ""), &format!("move {} away", shared.display()));
+    recovery.is_refused(&orderers, "gather", 1, "", &format!("move {} away", shared.display()));
     fs::rename(&shared, orderers.file("away")).unwrap();
     recovery.take(&orderers, "gather", 1, "");
     let said = recovery.take(&orderers, "gather", 2, &archive_source(&orderers, &chain[..5]));
@@ -548,11 +550,11 @@ fn destroy(file: impl AsRef<Path>, block: &Block) {
 
 /// A new block after this one, which so many consenters have signed.
 pub(super) fn after(orderers: &Orderers, block: &Block, signers: u32) -> Block {
-    with_entry(orderers, block, signers, (orderers.user.transaction_of_size(10), 0))
+    with_entry(orderers, block, signers, orderers.user.transaction_of_size(10), 0)
 }
 
 /// The same with this entry, and this number of its config block.
-pub(super) fn with_entry(orderers: &Orderers, block: &Block, signers: u32, (entry, config): (Bytes, u64)) -> Block {
+pub(super) fn with_entry(orderers: &Orderers, block: &Block, signers: u32, entry: Bytes, config: u64) -> Block {
     let (before, data) = (block.header.as_ref().unwrap(), vec![entry]);
     let (previous_hash, data_hash) = (before.hash().to_vec().into(), data_hash(&data).to_vec().into());
     let header = BlockHeader { number: before.number + 1, previous_hash, data_hash };

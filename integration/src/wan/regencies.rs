@@ -10,7 +10,7 @@ use tokio_util::task::AbortOnDropHandle;
 use crate::site::Site;
 
 /// It looks until it is dropped.
-pub(super) struct Reigns {
+pub(super) struct RegencyWatcher {
     seen: Arc<Mutex<Vec<Beginning>>>,
     _task: AbortOnDropHandle<()>,
 }
@@ -26,7 +26,7 @@ pub(super) struct Beginning {
     pub(super) reason: String,
 }
 
-impl Reigns {
+impl RegencyWatcher {
     /// Begins to look.
     pub(super) fn start(nodes: Site) -> Self {
         let seen = Arc::<Mutex<Vec<Beginning>>>::default();
