@@ -67,7 +67,7 @@ impl Registrar {
                     let why = stock::obstacle(&error);
                     tracing::error!(channel = %id, from = %dir.display(), error = why,
                         "the channel of the orderer that was here before cannot be taken over");
-                    // A system channel has no clients.
+                    // Do not report a system channel as failed: no client would miss it.
                     if !is_joined && !matches!(error.downcast_ref(), Some(JoinBlockError::Consortiums)) {
                         let why = format!(
                             "it cannot be taken over from the orderer that was here before: {why}. Correct that and \
@@ -84,14 +84,16 @@ impl Registrar {
     /// Completes a join that Fabric's orderer had begun. Returns the join block.
     fn finish_join(&self, id: &ChannelId, file: &Path) -> anyhow::Result<Bytes> {
         let join = stock::read_join(id, file)?;
-        // The other consenters may need its vote for their newest block.
+        // Mark the channel as being taken over, because the other consenters may need this node's vote to continue
+        // after their newest block.
         self.store.mark(id, Mark::Asking(join.number))?;
         self.store.keep(id, &join.encoded)?;
         tracing::info!(channel = %id, block = join.number, "going on with a join that the orderer here before had begun");
         Ok(join.encoded)
     }
 
-    /// Brings the chain in this folder into our ledger, and gives the join block.
+    /// Verifies the chain of Fabric's orderer in `dir` and copies it into our ledger. Returns the block that serves as
+    /// join block.
     fn import(&self, id: &ChannelId, dir: &Path) -> anyhow::Result<Bytes> {
         let (began, genesis) = (Instant::now(), stock::genesis(dir)?);
         if let Err(error) = stock::adopt_copy(&stock::copy_dir(&self.data_dir, id), dir, &self.ledgers.ledger_dir(id)) {
@@ -103,7 +105,8 @@ impl Registrar {
             "taking over the chain of the orderer that was here before: its blocks are verified and copied");
         let chain =
             stock::copy(id, dir, &ledger, |height| tracing::info!(channel = %id, height, "taking over the chain"))?;
-        // A node that is restored from its join block alone needs consenters in it.
+        // A genesis block of type solo or kafka names no consenters, which a node needs when it is restored from its
+        // join block alone. The newest config block is used then.
         let join = match config_of(&ledger, 0)?.legacy_type() {
             Some(_) => ledger.read(chain.config_block())?.context("the ledger lacks its config block")?.encoded(),
             None => genesis,
@@ -115,8 +118,8 @@ impl Registrar {
         Ok(join)
     }
 
-    /// Notes that the channel has gone on behind what was taken over.
-    pub(crate) fn end_asking(&self, id: &ChannelId) -> anyhow::Result<()> {
+    /// Notes on the disk that the group has continued the chain that was taken over from Fabric's orderers.
+    pub(crate) fn note_takeover_done(&self, id: &ChannelId) -> anyhow::Result<()> {
         if let Some(Mark::Asking(tip)) = self.store.marked(id)? {
             self.store.mark(id, Mark::Open(tip))?;
         }
@@ -124,7 +127,7 @@ impl Registrar {
     }
 
     /// Notes that the Fabric orderer's files of this channel must not be used again.
-    pub(crate) fn spend_mark(&self, id: &ChannelId) -> anyhow::Result<()> {
+    pub(crate) fn note_takeover_spent(&self, id: &ChannelId) -> anyhow::Result<()> {
         if self.store.marked(id)?.is_some() || stock::channels(&self.data_dir)?.contains_key(id) {
             self.store.mark(id, Mark::Spent)?;
         }
@@ -132,26 +135,28 @@ impl Registrar {
     }
 }
 
-/// Votes for the group to continue a channel at the highest tip that its members have. Ends when the channel is open.
-pub(crate) async fn ask_to_go_on(
+/// During a takeover, votes for the group to continue the chain after the newest block that any member has. Ends when
+/// the channel is open.
+pub(crate) async fn vote_to_continue(
     registrar: Weak<Registrar>,
     id: ChannelId,
     group: GroupId,
     channel: Arc<JoinedChannel>,
     awaited: Awaited,
 ) {
-    let mut asking = Asking { id, group, channel, wait: Wait::default(), awaited, asked: None, logged_at: None };
-    let mut open = asking.channel.open.subscribe();
+    let mut vote =
+        TakeoverVote { id, group, channel, wait: Wait::default(), awaited, voted_tip: None, logged_at: None };
+    let mut open = vote.channel.open.subscribe();
     loop {
         if let Some(registrar) = registrar.upgrade().filter(|_| !*open.borrow())
-            && let Err(error) = asking.turn(&registrar).await
+            && let Err(error) = vote.turn(&registrar).await
         {
-            tracing::error!(channel = %asking.id, error = describe(&error), "cannot ask the group to go on with the channel");
+            tracing::error!(channel = %vote.id, error = describe(&error), "cannot ask the group to go on with the channel");
         }
         if let Ok(is_open) = timeout(TURN_INTERVAL, open.wait_for(|open| *open)).await.map(|open| open.is_ok()) {
             let Some(registrar) = registrar.upgrade().filter(|_| is_open) else { return };
-            let Err(error) = asking.note_open(&registrar).await else { return };
-            tracing::error!(channel = %asking.id, error = describe(&error), "cannot note that the channel goes on");
+            let Err(error) = vote.note_open(&registrar).await else { return };
+            tracing::error!(channel = %vote.id, error = describe(&error), "cannot note that the channel goes on");
             drop(registrar);
             sleep(PROGRESS_INTERVAL).await;
         }
@@ -159,19 +164,19 @@ pub(crate) async fn ask_to_go_on(
 }
 
 /// The state of a takeover while this node asks the other members for their tips.
-struct Asking {
+struct TakeoverVote {
     id: ChannelId,
     group: GroupId,
     channel: Arc<JoinedChannel>,
     wait: Wait,
     awaited: Awaited,
-    /// The tip that the group was asked to go on after.
-    asked: Option<Tip>,
-    /// When the wait was last logged.
+    /// The block after which this node has voted to continue the chain.
+    voted_tip: Option<Tip>,
+    /// When this node last logged that the takeover waits for other members.
     logged_at: Option<Instant>,
 }
 
-impl Asking {
+impl TakeoverVote {
     async fn turn(&mut self, registrar: &Arc<Registrar>) -> anyhow::Result<()> {
         let Some(hosted) = registrar.hosting.find(self.group) else { return Ok(()) };
         let ledger = Arc::clone(&self.channel.ledger);
@@ -187,7 +192,8 @@ impl Asking {
             let before = self.channel.served.config();
             self.channel.on_config(config.clone());
             if !consenter_set::is_same(&before, config) {
-                // The group of the new consenters is asked. It ends this task.
+                // The fetched blocks change the consenters, so the takeover passes to the new group. That move aborts
+                // this task.
                 self.mark(registrar, tip).await?;
                 self.channel.moved.send_replace(Some(tip));
                 return Ok(());
@@ -210,12 +216,12 @@ impl Asking {
             self.log_wait(&answers);
             return Ok(());
         }
-        if self.asked != Some(tip) {
+        if self.voted_tip != Some(tip) {
             self.mark(registrar, tip).await?;
             let (id, rehearsed) = (self.id.clone(), stock::digests_file(&registrar.data_dir, &self.id));
             let command = spawn_blocking(move || take_up_at(&id, &ledger, tip, &rehearsed)).await??;
             self.channel.opening.store(Some(Arc::new(command)));
-            self.asked = Some(tip);
+            self.voted_tip = Some(tip);
             tracing::info!(channel = %self.id, after = tip.number, silent = answers.silent.join("; "),
                 "asking the group to go on with the channel after its newest block");
         }
@@ -238,11 +244,11 @@ impl Asking {
 
     async fn note_open(&self, registrar: &Registrar) -> anyhow::Result<()> {
         let _change = registrar.life.hold(Work::Channel(self.id.clone(), "noting its takeover")).await;
-        aside(async { registrar.end_asking(&self.id) }).await
+        aside(async { registrar.note_takeover_done(&self.id) }).await
     }
 }
 
-/// How often the other members are asked.
+/// How often a takeover asks the other members for their newest block.
 const TURN_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The least time between log lines about progress.

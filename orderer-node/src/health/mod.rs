@@ -1,7 +1,8 @@
 //! Finds out whether this process can do its work for each channel, and what its operator should correct.
 //!
-//! [`Health`] reads the channel table and the running groups, and changes neither. Its verdicts decide whether clients
-//! are served, and they are what the status and the operations endpoint show.
+//! [`Health`] reads the channel table and the running groups, and changes neither. Its verdict on each channel, such as
+//! serving, waiting or stuck, decides whether clients are served, and is what the status and the operations endpoint
+//! show.
 
 pub(crate) mod backlog;
 mod evidence;
@@ -9,13 +10,13 @@ pub(crate) mod fabric_logs;
 pub(crate) mod fitness;
 pub(crate) mod guarding;
 mod info;
-pub(crate) mod judges;
 pub(crate) mod omissions;
 pub(crate) mod renewal;
 mod reporting;
 pub(crate) mod rollback;
 pub(crate) mod sampling;
 pub(crate) mod serving;
+pub(crate) mod verdicts;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -27,8 +28,8 @@ use frontend_shim::channels::Channels;
 use self::backlog::Backlogs;
 use self::fabric_logs::FabricLogs;
 use self::fitness::Fitness;
-use self::judges::Judges;
 use self::renewal::Renewals;
+use self::verdicts::Verdicts;
 use crate::channel_table::ChannelView;
 use crate::channel_table::intended_consenter::TlsKeys;
 use crate::data_folder::join_block::OurKeys;
@@ -50,7 +51,7 @@ pub(crate) struct HealthSetup {
     pub(crate) fabric_logs: BTreeMap<ChannelId, PathBuf>,
 }
 
-/// The verdicts on all channels, and the checks that they rest on.
+/// Decides whether this process serves each of its channels, and collects warnings for the operator.
 #[derive(Debug)]
 pub(crate) struct Health {
     pub(crate) table: ChannelView,
@@ -60,7 +61,7 @@ pub(crate) struct Health {
     store: Arc<JoinStore>,
     life: Arc<LifeLock>,
     pub(crate) keys: OurKeys,
-    pub(crate) judges: Judges,
+    pub(crate) verdicts: Verdicts,
     pub(crate) renewals: Arc<Renewals>,
     pub(crate) fitness: Arc<Fitness>,
     pub(crate) backlogs: Backlogs,
@@ -80,7 +81,7 @@ impl Health {
             life: Arc::clone(&life),
         };
         Self {
-            judges: Judges::new(),
+            verdicts: Verdicts::new(),
             renewals,
             fitness: Arc::new(fitness),
             backlogs: Backlogs { table: table.clone(), hosting: Arc::clone(&hosting), keys: keys.clone() },
@@ -107,7 +108,8 @@ impl Health {
         warnings
     }
 
-    /// The work for which all joins, removals and moves have had to wait too long.
+    /// A warning if one operation has held the lock on changes for too long, so that all joins, removals and moves
+    /// wait.
     pub(crate) fn hold_up(&self) -> Option<String> {
         self.life.hold_up()
     }

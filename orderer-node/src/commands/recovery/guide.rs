@@ -1,6 +1,7 @@
 //! A recovery in one command: each step is taken when [`next_step`] says that it is due.
 //!
-//! The folder is locked only during a look or a step, so the operators can share it, or pass it on.
+//! The operators' folder is locked only while it is inspected or a step runs, so the operators can share it, or pass it
+//! on.
 
 use std::collections::BTreeSet;
 use std::io::IsTerminal as _;
@@ -21,7 +22,7 @@ use super::consent::certify_all;
 use super::copying::{Fork, NoChain};
 use super::exchange::{Exchange, Stamp};
 use super::peer_heights::say_peers;
-use super::proposing::{standing_proposal, with_tails};
+use super::proposing::{current_proposal, with_tails};
 use super::request::{Done, GuideArgs, Request, Step};
 use super::stopped_node::StoppedNode;
 use crate::commands::stopped::{is_busy, running};
@@ -30,8 +31,8 @@ use crate::config::Config;
 use crate::data_folder::join_block::group_of;
 use crate::error_text::describe;
 
-/// What one look at the folder has led to.
-enum Turn {
+/// The result of one pass of the guided recovery over the operators' shared folder.
+enum PassOutcome {
     Took(Step),
     /// The recovery waits. The text has a line for each channel.
     Waits(String),
@@ -39,19 +40,20 @@ enum Turn {
     Asks(BTreeSet<[u8; 32]>),
 }
 
-/// A copy of an old folder may not show that its recovery was finished. So those that have signed start first.
+/// This node must wait until the nodes that have signed the recovery run. Without them it cannot tell the shared folder
+/// from an old copy that does not show that its recovery was finished.
 #[derive(Debug, thiserror::Error)]
 #[error(
     "for the nodes that have signed to start. If this is the folder of an earlier recovery, stop, and use a new one"
 )]
 struct SignersAreDown;
 
-/// The state of one channel at one look at the folder.
-struct Seen {
+/// How far one channel's recovery has come, according to the operators' shared folder.
+struct ChannelProgress {
     progress: Progress,
     /// The recovery block.
     block: Option<Tip>,
-    /// Why the update does not count yet.
+    /// Why the config update in the folder is not authorised yet.
     refusal: String,
 }
 
@@ -68,7 +70,8 @@ impl GuideArgs {
 }
 
 impl StoppedNode {
-    /// Ends when this node has stored the recovery blocks, and returns their channels.
+    /// Takes each step of the recovery as it becomes due. Ends when this node has stored the recovery blocks, and
+    /// returns their channels.
     pub(crate) async fn guide(
         &mut self,
         admin: Option<&SigningIdentity>,
@@ -87,11 +90,12 @@ impl StoppedNode {
                 done(it);
             };
             let turn = match has_gathered {
-                false => self.take_step(Step::Gather, &mut done).await.map(|()| Turn::Took(Step::Gather)),
+                false => self.take_step(Step::Gather, &mut done).await.map(|()| PassOutcome::Took(Step::Gather)),
                 true => self.turn(admin, &before, &mut done).await,
             };
             if turn.as_ref().is_err_and(is_busy) {
-                // The look of another operator takes a moment, and a step may take hours.
+                // Another operator holds the folder's lock. Retry quietly at first, because an inspection takes only a
+                // moment. A step may take hours.
                 match free_at.elapsed() < LOOK_TIME_MAX {
                     true => tokio::time::sleep(RETRY_AFTER).await,
                     false => wait.pause("for another command that works on the folder").await?,
@@ -99,13 +103,13 @@ impl StoppedNode {
                 continue;
             }
             match turn {
-                Ok(Turn::Took(Step::Apply)) => return Ok(self.channels(Step::Apply)?.into_iter().collect()),
-                Ok(Turn::Took(_)) => (has_gathered, wait) = (true, self.request.guide.then.wait()),
-                Ok(Turn::Asks(hashes)) => {
+                Ok(PassOutcome::Took(Step::Apply)) => return Ok(self.channels(Step::Apply)?.into_iter().collect()),
+                Ok(PassOutcome::Took(_)) => (has_gathered, wait) = (true, self.request.guide.then.wait()),
+                Ok(PassOutcome::Asks(hashes)) => {
                     self.ask()?;
                     self.confirmed.get_or_insert_default().extend(hashes);
                 }
-                Ok(Turn::Waits(awaited)) => self.wait_for_change(&stamp, &mut wait, &awaited).await?,
+                Ok(PassOutcome::Waits(awaited)) => self.wait_for_change(&stamp, &mut wait, &awaited).await?,
                 Err(error) if error.is::<NoChain>() => {
                     self.wait_for_change(
                         &stamp,
@@ -116,7 +120,7 @@ impl StoppedNode {
                 }
                 Err(error) if error.is::<SignersAreDown>() => {
                     wait.pause(&format!("{error:#}")).await?;
-                    // The operators of the other signers need the folder meanwhile.
+                    // Leave the shared folder unlocked for a while, because the other signers' operators need it.
                     tokio::time::sleep(Duration::from_secs(1)).await;
                 }
                 Err(error) => return Err(error),
@@ -133,20 +137,23 @@ impl StoppedNode {
         Ok(())
     }
 
-    /// `signed` has the recovery blocks that this command has signed.
+    /// Inspects the operators' shared folder, and takes the next step if one is due and confirmed. `signed` has the
+    /// recovery blocks that this command has signed.
     async fn turn(
         &mut self,
         admin: Option<&SigningIdentity>,
         signed: &BTreeSet<[u8; 32]>,
         done: &mut dyn FnMut(Done),
-    ) -> anyhow::Result<Turn> {
+    ) -> anyhow::Result<PassOutcome> {
         let (chains, mut seen) = (self.open_chains(Step::Propose)?, Vec::new());
         for chain in &chains {
             seen.push(self.look(chain, admin, signed).await.with_context(|| format!("channel {}", chain.id()))?);
         }
         let progress: Vec<_> = seen.iter().map(|it| it.progress.clone()).collect();
         let Some(next) = next_step(&progress) else {
-            return Ok(Turn::Waits(chains.iter().zip(&seen).filter_map(|(chain, seen)| seen.awaited(chain)).collect()));
+            return Ok(PassOutcome::Waits(
+                chains.iter().zip(&seen).filter_map(|(chain, seen)| seen.awaited(chain)).collect(),
+            ));
         };
         let step = match next {
             recovery::Step::Propose => Step::Propose,
@@ -172,12 +179,13 @@ impl StoppedNode {
             unconfirmed.insert(tip.header_hash);
         }
         if !unconfirmed.is_empty() {
-            return Ok(Turn::Asks(unconfirmed));
+            return Ok(PassOutcome::Asks(unconfirmed));
         }
-        self.take(step, &due, done).await.map(|()| Turn::Took(step))
+        self.take(step, &due, done).await.map(|()| PassOutcome::Took(step))
     }
 
-    /// Empty nodes that start from the folder of an earlier recovery would begin its group a second time.
+    /// Refuses the shared folder of a recovery that was finished earlier. Empty nodes that start from it would found
+    /// its group a second time.
     async fn check_not_outdated(&self, chain: &Chain, recovery: Tip) -> anyhow::Result<()> {
         let height = chain.ledger.certified_height();
         let is_finished = height > recovery.number + 1 || chain.exchange.is_finished()?;
@@ -196,22 +204,23 @@ impl StoppedNode {
         )
     }
 
-    /// Takes the folder's blocks, and lets the administrator sign.
+    /// Copies new blocks from the operators' shared folder, and finds out how far the channel's recovery has come. If
+    /// `admin` is given, also signs the config update.
     async fn look(
         &self,
         chain: &Chain,
         admin: Option<&SigningIdentity>,
         signed: &BTreeSet<[u8; 32]>,
-    ) -> anyhow::Result<Seen> {
+    ) -> anyhow::Result<ChannelProgress> {
         self.read_folder(chain).await?;
-        let mut seen = Seen { progress: Progress::default(), block: None, refusal: String::new() };
+        let mut seen = ChannelProgress { progress: Progress::default(), block: None, refusal: String::new() };
         if let Some(block) = chain.recovered()? {
             self.check_not_outdated(chain, block).await?;
             (seen.progress.is_certified, seen.block) = (true, Some(block));
             return Ok(seen);
         }
         let (end, _) = with_tails(chain)?;
-        let Seen { progress, block, refusal } = &mut seen;
+        let ChannelProgress { progress, block, refusal } = &mut seen;
         progress.me = self.own_id(&group_of(&end.config).map_err(anyhow::Error::msg)?);
         let Request { without, guide, .. } = &self.request;
         for consenter in end.config.consenters() {
@@ -221,13 +230,15 @@ impl StoppedNode {
                 progress.missing.insert(consenter.id);
             }
         }
-        if let Some(proposal) = &standing_proposal(chain, &end)? {
+        if let Some(proposal) = &current_proposal(chain, &end)? {
             *block = Some(tip_of(proposal.end()));
-            // The tail may hold a change of consenters, and then those before it sign too.
+            // The uncertified blocks may hold a change of consenters. Then the consenters from before the change sign
+            // too.
             let groups = chain.groups(proposal)?;
             progress.me = groups.iter().rev().skip(1).find_map(|group| self.own_id(group));
             (progress.is_proposed, progress.signed) = (true, chain.exchange.signers(proposal)?);
-            // The file under this node's id may be damaged or forged, so each run signs once.
+            // Count this node as a signer only if this run has signed, because the file under its id may be damaged or
+            // forged.
             progress.signed.retain(|id| Some(*id) != progress.me || signed.contains(&proposal.end().previous_hash));
             progress.is_certified = match certify_all(chain, proposal) {
                 Err(error) if error.is::<Fork>() => return Err(error),
@@ -264,7 +275,7 @@ impl StoppedNode {
     }
 }
 
-impl Seen {
+impl ChannelProgress {
     fn awaited(&self, chain: &Chain) -> Option<String> {
         let named = |ids: &BTreeSet<u32>| name_consenters(&Vec::from_iter(ids.iter().copied()));
         let proposer = || name_consenters(&Vec::from_iter(self.progress.gathered.first().copied()));
@@ -289,7 +300,7 @@ impl Seen {
     }
 }
 
-/// Marks the folder as used for these channels.
+/// Marks the recovery of these channels as finished in the operators' shared folder.
 pub(crate) fn note_finished(request: &Request, channels: &[ChannelId]) {
     for id in channels {
         Exchange::note_finished(&request.folder, id);
