@@ -22,6 +22,8 @@ pub enum Failure {
         /// Bytes allowed.
         bytes_max: usize,
     },
+    /// More hashing than an input of this length may cost, in bytes.
+    Hashing { hashed: u64, hashed_max: u64 },
     /// More time than any input may take.
     Time(Duration),
 }
@@ -49,9 +51,9 @@ pub fn measure(target: &Target, input: &[u8]) -> Result<(Outcome, usize), Failur
     if peak > bytes_max {
         return Err(Failure::Memory { peak, bytes_max });
     }
-    // A property like those of the targets, because the released `Failure` can get no variant.
-    catch_unwind(|| assert!(hashed <= hashed_max, "hashed {hashed} bytes, {hashed_max} are allowed"))
-        .map_err(|_| Failure::Panic)?;
+    if hashed > hashed_max {
+        return Err(Failure::Hashing { hashed, hashed_max });
+    }
     if time > RUN_TIME_MAX {
         return Err(Failure::Time(time));
     }
