@@ -42,7 +42,7 @@ use mod_smart::{FaultModel, ReplicaId, Voters};
 use prost::Message as _;
 use replica_host::stages::Stage;
 
-pub use self::consenter_counts::Seats;
+pub use self::consenter_counts::ConsenterCounts;
 use crate::consenter_history::{HistoryError, config_of, last_config};
 use crate::group::OrderingGroup;
 use crate::ledger::Ledger;
@@ -229,7 +229,7 @@ impl CertificateVerifier {
     /// several orderer organisations, each counts for no more signers than it runs consenters, so that it cannot pose
     /// as a quorum by issuing identities.
     #[must_use]
-    pub fn certifies_alone(&self, header: &BlockHeader, slot0: &Metadata, counts: &Seats) -> bool {
+    pub fn certifies_alone(&self, header: &BlockHeader, slot0: &Metadata, counts: &ConsenterCounts) -> bool {
         let Self(verifier) = self;
         if self.verify(header, slot0) != Verdict::Certified {
             return false;

@@ -59,7 +59,7 @@ impl Marks {
     pub(crate) fn admit(self, config: &ChannelConfig) -> Result<(), ConfigBlockReject> {
         // Only marks that stock Fabric refuses count here. A release that cannot read group marks still accepts their
         // portable form, as Fabric does.
-        let is_marked = self == Self::None && config.orderer_capabilities().bars_fabric();
+        let is_marked = self == Self::None && config.orderer_capabilities().is_refused_by_fabric_orderers();
         if is_marked || (self != Self::AnyAndNewer && config.bars_earlier_releases()) {
             Err(ConfigBlockReject::GroupMarks)
         } else {

@@ -160,7 +160,7 @@ impl Turns {
 
     /// Updates the map from endpoint addresses to consenters for the newest configuration. `None` if its consenters
     /// form no valid group.
-    pub fn on_witnesses(&mut self, addresses: Option<ConsenterAddresses>) {
+    pub fn on_consenter_addresses(&mut self, addresses: Option<ConsenterAddresses>) {
         self.addresses = addresses;
     }
 
@@ -337,7 +337,7 @@ mod tests {
         turns.on_end(("b", 4), 1, End::Forbidden);
         assert!(turns.is_forbidden(all()));
         let mut grown = turns.clone();
-        grown.on_witnesses(addresses(7));
+        grown.on_consenter_addresses(addresses(7));
         assert!(!grown.is_forbidden(all()));
         turns.on_end(("b", 4), 1, End::Silent);
         assert!(!turns.is_forbidden(all()));

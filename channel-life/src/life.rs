@@ -24,5 +24,5 @@ pub use self::folders::{Folders, Journals, Missing};
 pub use self::input::{Event, Failure, Found, GroupState, Input, NameState};
 pub use self::machine::Life;
 pub use self::scope::Scope;
-pub use self::step::{Arrival, ChannelStep, GroupStep, Occasion, Opening, Refusal, Step, Stint, Why};
+pub use self::step::{Arrival, ChannelStep, GroupStep, Occasion, Opening, Refusal, RolePeriod, Step, Why};
 pub use self::survey::{Role, Span, Survey};

@@ -24,7 +24,7 @@ pub struct Destinations<D> {
 
 /// Where to resubmit the envelopes that a group has ordered after their channel left it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Onward<D> {
+pub enum ResubmitTarget<D> {
     /// The new group is not known yet, so the envelopes wait.
     Unknown,
     /// This node is not in the new group, whose members resubmit the envelopes.
@@ -63,11 +63,11 @@ impl<D> Destinations<D> {
 
     /// Where to resubmit the channel's envelopes that are left in `group`.
     #[must_use]
-    pub fn after(&self, channel: &ChannelId, group: GroupId) -> Onward<&D> {
+    pub fn after(&self, channel: &ChannelId, group: GroupId) -> ResubmitTarget<&D> {
         match self.here.get(channel) {
-            Some((now, destination)) if *now != group => Onward::To(destination),
-            None if self.elsewhere.contains(channel) => Onward::Nowhere,
-            _ => Onward::Unknown,
+            Some((now, destination)) if *now != group => ResubmitTarget::To(destination),
+            None if self.elsewhere.contains(channel) => ResubmitTarget::Nowhere,
+            _ => ResubmitTarget::Unknown,
         }
     }
 }
@@ -75,7 +75,7 @@ impl<D> Destinations<D> {
 /// What a consenter that was removed from a channel knows of the group that it has left. The members that stay may need
 /// its signature on the last block, and its votes to order the envelopes that are still pending there.
 #[derive(Clone, Copy, Debug)]
-pub struct Leaver<'a> {
+pub struct RemovedConsenter<'a> {
     pub channel: &'a ChannelId,
     /// The group that this node has left.
     pub view: &'a View,
@@ -90,7 +90,7 @@ pub struct Leaver<'a> {
     pub delivered: Option<InstanceId>,
 }
 
-impl Leaver<'_> {
+impl RemovedConsenter<'_> {
     /// The members that have not shown that they go on without this removed node. Empty once `f + 1` have shown it,
     /// because one of those is correct and resubmits the remaining envelopes to the new group.
     #[must_use]
@@ -220,7 +220,7 @@ mod tests {
         let (id, view) = (ChannelId::new("one").expect("a name"), View::flat(GroupId([1; 32]), 2).expect("a view"));
         let may_leave = |height, other: Presence| {
             let (others, delivered) = (&[(ReplicaId(1), other)], Some(InstanceId(7)));
-            Leaver { channel: &id, view: &view, others, last: 3, height, delivered }.awaited().is_empty()
+            RemovedConsenter { channel: &id, view: &view, others, last: 3, height, delivered }.awaited().is_empty()
         };
         let reporting = |change: &dyn Fn(&mut MemberReport)| {
             let (channels, tip) = ([id.clone()].into(), Tip { number: 3, header_hash: [0; 32] });

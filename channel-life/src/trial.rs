@@ -2,7 +2,7 @@
 //! (docs/internals/membership.md#the-trial).
 //!
 //! ```text
-//! to each member:  Inquiry  -->  Standing     is the group lost? do enough members hold the channel?
+//! to each member:  Inquiry  -->  MemberState  is the group lost? do enough members hold the channel?
 //!                  Proposal -->  Outcome      it starts the group, votes, and sees an empty request of its own decided
 //! ```
 //!
@@ -16,7 +16,7 @@ use std::time::{Duration, SystemTime};
 use fabric_channel::{ChannelConfig, Consenter, OrdererCapabilities};
 use mod_smart::{ReplicaId, View, Voters};
 
-pub use self::messages::{Inquiry, Outcome, Proposal, Standing};
+pub use self::messages::{Inquiry, MemberState, Outcome, Proposal};
 pub use crate::founding::{can_begin, founders};
 use crate::guard::{Known, Refusal, check_without, name};
 use crate::incarnation;
@@ -32,14 +32,14 @@ pub enum Reply {
     #[default]
     None,
     /// The member has answered.
-    Standing(Standing),
+    MemberState(MemberState),
 }
 
 /// What a node that joins a genesis block knows, without asking others, of the group that is to order the new channel.
 #[derive(Clone, Copy, Debug)]
 pub struct FirstGroup {
     /// Whether this node knows of a decision of the group, and whether it votes there.
-    pub ours: Standing,
+    pub ours: MemberState,
     /// Whether this node has barred itself from the group in a disaster recovery.
     pub is_fenced: bool,
     /// Whether this node has seen this very chain leave the group. If so, the chain does not need the group.
@@ -47,13 +47,13 @@ pub struct FirstGroup {
 }
 
 impl FirstGroup {
-    /// Whether the other members must be asked if the group can still decide ([`Census::check_join`]), before this node
+    /// Whether the other members must be asked if the group can still decide ([`GroupReplies::check_join`]), before this node
     /// joins the genesis block with this configuration.
     ///
     /// # Errors
     ///
     /// The join is refused whatever the members say. The text gives the cause and the remedies.
-    pub fn needs_census(&self, config: &ChannelConfig, now: SystemTime) -> Result<bool, String> {
+    pub fn needs_inquiry(&self, config: &ChannelConfig, now: SystemTime) -> Result<bool, String> {
         if self.is_fenced && !self.has_left {
             let advice = advice_for_genesis(config, now);
             return Err(format!("the ordering group of these consenters was given up in a recovery. {advice}"));
@@ -64,12 +64,12 @@ impl FirstGroup {
 
 /// What all members of a group have replied when asked for their state in it, in the order of their replica ids.
 #[derive(Clone, Copy, Debug)]
-pub struct Census<'a> {
+pub struct GroupReplies<'a> {
     pub view: &'a View,
     pub replies: &'a [Reply],
 }
 
-impl Census<'_> {
+impl GroupReplies<'_> {
     /// Whether the group has made a decision before, and so many members have lost its journal that it can never decide
     /// again.
     fn is_lost(&self) -> bool {
@@ -100,7 +100,7 @@ impl Census<'_> {
              (docs/disaster-recovery.md). {}",
             advice_for_genesis(config, now)
         );
-        Err(Refusal::new(why, Census { view: self.view, replies: &self.at_best() }.may_take_channel(votes)))
+        Err(Refusal::new(why, GroupReplies { view: self.view, replies: &self.at_best() }.may_take_channel(votes)))
     }
 
     /// Whether a node that knows the group to have made decisions may give it a new channel. If the node `votes` there,
@@ -161,7 +161,7 @@ impl Census<'_> {
             let has_one_key = [&consenter.client_tls_cert, &consenter.server_tls_cert]
                 .iter()
                 .all(|certificate| certificate.spki_der() == consenter.pinned_key());
-            let Reply::Standing(standing) = reply else { return false };
+            let Reply::MemberState(standing) = reply else { return false };
             !standing.has_begun
                 && if founders.contains(member) {
                     standing.holds_channel
@@ -176,12 +176,13 @@ impl Census<'_> {
 
     /// The replies, with the most favourable answer in place of each missing one.
     fn at_best(&self) -> Vec<Reply> {
-        let well = Reply::Standing(Standing { has_begun: true, votes: true, holds_channel: true, is_on_call: true });
+        let well =
+            Reply::MemberState(MemberState { has_begun: true, votes: true, holds_channel: true, is_on_call: true });
         self.replies.iter().map(|reply| if *reply == Reply::None { well } else { *reply }).collect()
     }
 
-    fn members_with(&self, is_wanted: impl Fn(&Standing) -> bool) -> Voters {
-        let counts = |reply: &Reply| matches!(reply, Reply::Standing(standing) if is_wanted(standing));
+    fn members_with(&self, is_wanted: impl Fn(&MemberState) -> bool) -> Voters {
+        let counts = |reply: &Reply| matches!(reply, Reply::MemberState(standing) if is_wanted(standing));
         self.view.replicas().zip(self.replies).filter(|(_, reply)| counts(reply)).map(|(member, _)| member).collect()
     }
 }
@@ -287,10 +288,10 @@ mod tests {
     const KEEPS: Reply = standing(true, true);
     const LOST: Reply = standing(true, false);
     const NOT_JOINED: Reply =
-        Reply::Standing(Standing { has_begun: false, votes: false, holds_channel: false, is_on_call: false });
+        Reply::MemberState(MemberState { has_begun: false, votes: false, holds_channel: false, is_on_call: false });
 
     const fn standing(has_begun: bool, votes: bool) -> Reply {
-        Reply::Standing(Standing { has_begun, votes, holds_channel: true, is_on_call: true })
+        Reply::MemberState(MemberState { has_begun, votes, holds_channel: true, is_on_call: true })
     }
 
     fn view(n: usize) -> View {
@@ -307,7 +308,7 @@ mod tests {
     }
 
     fn judged(replies: [Reply; 4]) -> Result<(), Refusal> {
-        Census { view: &view(4), replies: &replies }.check_move(&config(), &config(), now())
+        GroupReplies { view: &view(4), replies: &replies }.check_move(&config(), &config(), now())
     }
 
     #[test]
@@ -317,19 +318,22 @@ mod tests {
             assert_matches!(judged(replies), Err(Refusal::Stops(ref why)) if why.contains(remedy), "{replies:?}");
         }
         assert_eq!(judged([KEEPS, KEEPS, KEEPS, LOST]), Ok(()));
-        assert!(!Census { view: &view(4), replies: &[KEEPS, KEEPS, LOST, Reply::None] }.is_lost());
+        assert!(!GroupReplies { view: &view(4), replies: &[KEEPS, KEEPS, LOST, Reply::None] }.is_lost());
     }
 
     #[test]
     fn a_survivor_takes_no_channel_into_a_group_that_too_many_have_forgotten() {
-        let takes = |last| Census { view: &view(4), replies: &[KEEPS, KEEPS, NEW, last] }.may_take_channel(true);
+        let takes = |last| GroupReplies { view: &view(4), replies: &[KEEPS, KEEPS, NEW, last] }.may_take_channel(true);
         assert_eq!([NEW, Reply::None].map(takes), [false, true]);
     }
 
     #[test]
     fn a_refused_join_names_no_group_that_an_earlier_refusal_has_led_to() {
         let refusal = |now| {
-            Census { view: &view(4), replies: &[LOST; 4] }.check_join(&config(), false, now).unwrap_err().to_string()
+            GroupReplies { view: &view(4), replies: &[LOST; 4] }
+                .check_join(&config(), false, now)
+                .unwrap_err()
+                .to_string()
         };
         assert!(refusal(now()).contains("MOD_SMART_INCARNATION_1800000000 "));
         assert!(refusal(now() + Duration::from_secs(1)).contains("MOD_SMART_INCARNATION_1800000001 "));
@@ -338,19 +342,21 @@ mod tests {
     #[test]
     fn one_byzantine_member_cannot_make_a_new_group_look_lost_or_a_lost_one_alive() {
         assert_eq!([KEEPS, LOST].map(|lie| judged([lie, NEW, NEW, NEW])), [Ok(()), Ok(())]);
-        assert!(!Census { view: &view(4), replies: &[KEEPS, KEEPS, NEW, LOST] }.can_readmit());
-        assert!(Census { view: &view(4), replies: &[KEEPS, KEEPS, KEEPS, LOST] }.can_readmit());
+        assert!(!GroupReplies { view: &view(4), replies: &[KEEPS, KEEPS, NEW, LOST] }.can_readmit());
+        assert!(GroupReplies { view: &view(4), replies: &[KEEPS, KEEPS, KEEPS, LOST] }.can_readmit());
     }
 
     #[test]
     fn a_node_that_has_lost_a_group_gives_it_a_channel_only_beside_a_quorum_that_has_kept_it() {
-        let takes = |last| Census { view: &view(4), replies: &[LOST, KEEPS, KEEPS, last] }.may_take_channel(false);
+        let takes =
+            |last| GroupReplies { view: &view(4), replies: &[LOST, KEEPS, KEEPS, last] }.may_take_channel(false);
         assert_eq!([KEEPS, Reply::None, LOST].map(takes), [true, false, false]);
     }
 
     #[test]
     fn a_lone_member_that_has_lost_its_journal_begins_no_chain_again() {
-        let join = |reply, votes| Census { view: &view(1), replies: &[reply] }.check_join(&config(), votes, now());
+        let join =
+            |reply, votes| GroupReplies { view: &view(1), replies: &[reply] }.check_join(&config(), votes, now());
         assert_matches!(join(LOST, false), Err(Refusal::Stops(ref why)) if why.contains("recover it"));
         assert_eq!(join(KEEPS, true), Ok(()));
     }
@@ -366,10 +372,11 @@ mod tests {
     #[test]
     fn a_member_that_only_keeps_its_journal_readmits_nobody() {
         let view = View::flat(mod_smart::GroupId([1; 32]), 4).unwrap();
-        let member =
-            |is_on_call| Reply::Standing(Standing { has_begun: true, votes: true, holds_channel: false, is_on_call });
+        let member = |is_on_call| {
+            Reply::MemberState(MemberState { has_begun: true, votes: true, holds_channel: false, is_on_call })
+        };
         let can_readmit = |last| {
-            Census { view: &view, replies: &[NOT_JOINED, member(true), member(true), member(last)] }.can_readmit()
+            GroupReplies { view: &view, replies: &[NOT_JOINED, member(true), member(true), member(last)] }.can_readmit()
         };
         assert_eq!([true, false].map(can_readmit), [true, false]);
     }
@@ -408,8 +415,9 @@ mod tests {
 
     #[test]
     fn a_join_that_lacks_only_answers_is_undecided() {
-        let join =
-            |last| Census { view: &view(4), replies: &[LOST, KEEPS, KEEPS, last] }.check_join(&config(), false, now());
+        let join = |last| {
+            GroupReplies { view: &view(4), replies: &[LOST, KEEPS, KEEPS, last] }.check_join(&config(), false, now())
+        };
         assert_matches!(join(Reply::None), Err(Refusal::Undecided(_)));
         assert_matches!(join(LOST), Err(Refusal::Stops(_)));
     }

@@ -65,7 +65,7 @@ pub fn check_change(current: &Bundle, next: &Bundle) -> Result<(), Unlisted> {
 /// service, or Fabric's own orderer, may have ordered such a part. It can be repaired only while the channel's peers
 /// still read the configuration.
 #[must_use]
-pub fn peer_stoppers(config: &Bundle) -> Vec<Unlisted> {
+pub fn parts_that_stop_peers(config: &Bundle) -> Vec<Unlisted> {
     Findings::of(None, config, Flaw::stops_peers)
 }
 

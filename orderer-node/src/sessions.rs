@@ -115,7 +115,8 @@ where
     let work = if caller.is_member() { work.of_member() } else { work };
     // Register the session before sending the welcome, so that no answer to the frontend's requests is lost between the
     // two.
-    let seat = host.table.insert_with(frontend, owner, answers.clone(), || work.sit(host.view.group(), frontend));
+    let seat =
+        host.table.insert_with(frontend, owner, answers.clone(), || work.register_session(host.view.group(), frontend));
     let _leaving = SessionGuard { table: &host.table, frontend, answers: &answers };
     let welcome = Welcome { version: VERSION, replica: host.me, channels: host.opened(&caller) };
     let first = ToFrontend::Welcome(welcome).encode();

@@ -6,9 +6,9 @@ use fabric_channel::ChannelConfig;
 
 /// For each orderer organisation, by MSP id, how many of its signers may count towards a block's certificate.
 #[derive(Debug)]
-pub struct Seats(BTreeMap<String, usize>);
+pub struct ConsenterCounts(BTreeMap<String, usize>);
 
-impl Seats {
+impl ConsenterCounts {
     /// Counts each consenter for the organisation that issued its TLS certificate.
     #[must_use]
     pub fn of(config: &ChannelConfig) -> Self {
@@ -43,7 +43,8 @@ mod tests {
 
     #[test]
     fn an_organisation_gains_no_seat_by_more_certificates_or_by_claiming_the_nodes_of_others() {
-        let counts = Seats::by_issuers([vec!["a"], vec!["a"], vec!["b", "malicious"], vec!["malicious"]].into_iter());
+        let counts =
+            ConsenterCounts::by_issuers([vec!["a"], vec!["a"], vec!["b", "malicious"], vec!["malicious"]].into_iter());
         let signers = [["a"; 3], ["malicious"; 3], ["a", "b", "malicious"], ["none"; 3]];
         assert_eq!(signers.map(|signers| counts.consenters_counted(signers.into_iter())), [2, 1, 3, 0]);
     }

@@ -10,7 +10,7 @@ pub(super) fn flaw(genesis: &ChannelConfig) -> Option<String> {
 
 /// Warns of the parts of a configuration in force that the newest peers or this service cannot read.
 pub(super) fn warnings(config: &ChannelConfig) -> Vec<String> {
-    let stoppers = allowlist::peer_stoppers(config.bundle()).into_iter().map(|part| {
+    let stoppers = allowlist::parts_that_stop_peers(config.bundle()).into_iter().map(|part| {
         format!("peers can stop at the configuration in force, so repair it before you upgrade any of them: {part}")
     });
     let unreadable = config.msps().iter().find_map(Msp::unreadable).map(|why| {

@@ -16,7 +16,7 @@ use mod_smart::GroupId;
 use super::group_timers::GroupTimers;
 use super::input::{Event, Failure, NameState};
 use super::scope::Scope;
-use super::step::{Arrival, ChannelStep as Do, GroupStep, Occasion, Opening, Refusal, Step, Stint, Why};
+use super::step::{Arrival, ChannelStep as Do, GroupStep, Occasion, Opening, Refusal, RolePeriod, Step, Why};
 use super::survey::{Role, Survey};
 use crate::name_reuse::{self, NameEvidence, Next};
 use crate::notes::{DepartureKind, Mark, Note};
@@ -25,7 +25,7 @@ use crate::notes::{DepartureKind, Mark, Note};
 #[derive(Debug)]
 pub(super) struct Channel {
     pub(super) phase: Phase,
-    pub(super) stint: Stint,
+    pub(super) role_period: RolePeriod,
     pub(super) occasion: Occasion,
     /// What was last read from the channel's ledger and from the node's notes on disk, including the notes written
     /// since because of it.
@@ -83,7 +83,7 @@ impl Channel {
     pub(super) const fn new(occasion: Occasion) -> Self {
         Self {
             phase: Phase::Idle,
-            stint: Stint(0),
+            role_period: RolePeriod(0),
             occasion,
             survey: None,
             not_taken_over: None,
@@ -116,11 +116,11 @@ impl Transition<'_> {
 
     /// Enters a phase and returns a new id for it. Events carry that id, so late events of the previous phase are
     /// ignored.
-    fn enter(&mut self, phase: Phase) -> Stint {
+    fn enter(&mut self, phase: Phase) -> RolePeriod {
         *self.roles_entered += 1;
-        (self.channel.phase, self.channel.stint, self.channel.retry) =
-            (phase, Stint(*self.roles_entered), Retry::Never);
-        self.channel.stint
+        (self.channel.phase, self.channel.role_period, self.channel.retry) =
+            (phase, RolePeriod(*self.roles_entered), Retry::Never);
+        self.channel.role_period
     }
 
     pub(super) fn on_event(&mut self, event: Event) {
@@ -216,12 +216,12 @@ impl Transition<'_> {
     fn order(&mut self, survey: &Survey, span: usize, group: GroupId) {
         self.note(survey, Note::TakenUp(self.id.clone()));
         let arrival = if self.channel.occasion == Occasion::Move { Arrival::Moving } else { Arrival::Here };
-        let (opening, stint) = (survey.opening(&survey.spans[span]), self.enter(Phase::Ordering(group)));
+        let (opening, role_period) = (survey.opening(&survey.spans[span]), self.enter(Phase::Ordering(group)));
         if survey.spans[span].has_begun && opening != Opening::Takeover {
             self.note(survey, Note::Begun(group));
         }
         self.take((Mark::is_asking(survey.mark) && opening != Opening::Takeover).then_some(Do::EndTakeover));
-        self.take([Do::Order { span, group, opening, arrival, stint }]);
+        self.take([Do::Order { span, group, opening, arrival, role_period }]);
         // Start the channel's former groups too, for members that are late. Right after a move they still run, and have
         // the channel already.
         if arrival == Arrival::Here {
@@ -240,8 +240,8 @@ impl Transition<'_> {
         let has_gone_on = why == Why::NoMember && survey.spans.last().is_some_and(|span| span.has_begun);
         self.take((Mark::is_asking(survey.mark) && has_gone_on).then_some(Do::EndTakeover));
         let phase = relay.map_or(Phase::Following, |span| Phase::Relaying(survey.spans[span].configured));
-        let (attempt, stint) = (self.channel.attempt, self.enter(phase));
-        self.take([Do::Follow { why, next: survey.next, attempt, relay, stint }]);
+        let (attempt, role_period) = (self.channel.attempt, self.enter(phase));
+        self.take([Do::Follow { why, next: survey.next, attempt, relay, role_period }]);
         if self.channel.occasion == Occasion::Start {
             self.assist(survey, survey.present().map_or(0, |present| present + 1));
         } else if has_left && let Some((last, former)) = survey.former().split_last() {
@@ -264,7 +264,9 @@ impl Transition<'_> {
                 self.steps.push(Step::Refuse(Refusal::Failed(why)));
             }
             (Failure::OtherChain(why), Phase::Ordering(group)) => self.on_refused(group, why),
-            (Failure::Token(_), Phase::Ordering(_)) if !is_join => self.take([Do::AwaitToken(self.channel.stint)]),
+            (Failure::Token(_), Phase::Ordering(_)) if !is_join => {
+                self.take([Do::AwaitToken(self.channel.role_period)])
+            }
             (Failure::System(why), _) if !is_join => {
                 self.fail(format!("{why}; it is tried again every {} s", RETRY_AFTER.as_secs()));
                 self.channel.retry = Retry::AfterPause;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use fabric_proto::ChannelId;
 use mod_smart::{GroupId, InstanceId};
 
-use super::step::Stint;
+use super::step::RolePeriod;
 use super::survey::Survey;
 use crate::name_reuse::{Holders, Occupant};
 
@@ -36,7 +36,7 @@ pub enum Input {
     /// A step of this channel has failed.
     Failed(ChannelId, Failure),
     /// Something has happened to a channel. The event is ignored unless its id is that of the channel's current role.
-    Event(ChannelId, Stint, Event),
+    Event(ChannelId, RolePeriod, Event),
     /// The damaged blocks of this channel have been repaired.
     Repaired(ChannelId),
     /// The members of a group that a channel has left have answered that they could readmit this node, which has lost

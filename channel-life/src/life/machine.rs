@@ -69,8 +69,8 @@ impl Life {
             }
             Input::Name(id, name) => self.transition(&id, &mut steps, |transition| transition.on_name(name)),
             Input::Failed(id, failure) => self.transition(&id, &mut steps, |transition| transition.on_failed(failure)),
-            Input::Event(id, stint, event) => self.transition(&id, &mut steps, |transition| {
-                if transition.channel.stint == stint {
+            Input::Event(id, role_period, event) => self.transition(&id, &mut steps, |transition| {
+                if transition.channel.role_period == role_period {
                     transition.on_event(event);
                 }
             }),

@@ -63,7 +63,7 @@ pub enum ChannelStep {
         /// Whether clients' envelopes are refused or wait until enough members are reachable.
         arrival: Arrival,
         /// The id of this period as a consenter. Later events of the channel must carry it, or they are ignored.
-        stint: Stint,
+        role_period: RolePeriod,
     },
     /// Start the group that has ordered an earlier span of the chain, given by its index, and give it access to the
     /// channel's blocks, so that it can serve late members. This step cannot fail.
@@ -86,7 +86,7 @@ pub enum ChannelStep {
         /// index, and collect the blocks that it pushes.
         relay: Option<usize>,
         /// The id of this period as a follower. Later events of the channel must carry it, or they are ignored.
-        stint: Stint,
+        role_period: RolePeriod,
     },
     /// The channel is moving away from this group: make clients' envelopes wait, and collect no more of its blocks
     /// there.
@@ -105,7 +105,7 @@ pub enum ChannelStep {
     /// Show that the channel's group has another chain of this name.
     ShowRefused,
     /// Answer with [`Event::TokenSigns`](super::Event::TokenSigns) once the HSM token signs again.
-    AwaitToken(Stint),
+    AwaitToken(RolePeriod),
     /// Show the channel as failed.
     ShowFailed(Occasion, String),
     /// Show why the channel could not be taken over from the stock orderer's files.
@@ -145,7 +145,7 @@ pub enum GroupStep {
 /// Identifies one period in which this node has one role in a channel. Events that carry the id of an earlier period
 /// are ignored.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Stint(pub(super) u64);
+pub struct RolePeriod(pub(super) u64);
 
 /// How a channel is opened in a group, so that the group orders its next block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

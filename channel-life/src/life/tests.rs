@@ -105,7 +105,7 @@ impl Node {
 
     #[track_caller]
     fn sees(&mut self, event: Event, steps: &str) {
-        self.on(Input::Event(ch(), self.stint(), event), steps);
+        self.on(Input::Event(ch(), self.role_period(), event), steps);
     }
 
     #[track_caller]
@@ -113,8 +113,8 @@ impl Node {
         self.on(Input::Tick(Duration::from_secs(seconds), running.to_vec()), steps);
     }
 
-    fn stint(&self) -> Stint {
-        self.0.channels[&ch()].stint
+    fn role_period(&self) -> RolePeriod {
+        self.0.channels[&ch()].role_period
     }
 }
 
@@ -171,7 +171,7 @@ fn a_chain_of_which_only_the_log_is_left_does_not_begin_again() {
 #[test]
 fn a_move_and_the_rest_of_the_former_group() {
     let (mut node, _) = Node::started(new_chain());
-    let before = node.stint();
+    let before = node.role_period();
     node.sees(Event::Moved, "LetMove; Survey");
     node.finds(moved_chain(true), "note that first has begun; Remember; NoteLeft; order in second (Vote, Moving)");
     node.on(Input::Event(ch(), before, Event::Moved), "");

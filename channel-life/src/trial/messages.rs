@@ -22,7 +22,7 @@ pub struct Inquiry {
 
 /// A node's answer to an [`Inquiry`]: its state in the group that was asked about.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Standing {
+pub struct MemberState {
     /// Whether the node knows that the group has made a decision.
     pub has_begun: bool,
     /// Whether the node votes in the group, or would once it has started the group.
@@ -72,7 +72,7 @@ impl Inquiry {
     }
 }
 
-impl Standing {
+impl MemberState {
     /// The answer of a node that has given the group up in a disaster recovery, whatever files of the group it still
     /// has.
     pub const FENCED: Self = Self { has_begun: true, votes: false, holds_channel: false, is_on_call: false };
@@ -156,9 +156,9 @@ mod tests {
             Inquiry { group: GroupId([1; 32]), members: GroupId([2; 32]), channel: ChannelId::new("c").unwrap() };
         assert_eq!(inquiry.encode(), [&[1; 32][..], &[2; 32], b"\0\0\0\x01c"].concat());
         assert_eq!(Inquiry::decode(longer(&inquiry.encode())), Some(inquiry));
-        let standing = Standing { has_begun: true, votes: false, holds_channel: true, is_on_call: false };
+        let standing = MemberState { has_begun: true, votes: false, holds_channel: true, is_on_call: false };
         assert_eq!(
-            (&standing.encode()[..], Standing::decode(longer(b"\x01\0\x01\0"))),
+            (&standing.encode()[..], MemberState::decode(longer(b"\x01\0\x01\0"))),
             (&b"\x01\0\x01\0"[..], Ok(standing))
         );
         let proposal = Proposal { may_be_new: true, sequence: 7, envelope: Bytes::from_static(b"e") };

@@ -24,7 +24,7 @@ pub(super) fn make_portable(draft: &DraftArgs, report: &mut Report) -> anyhow::R
     let current = read_config(draft)?;
     write_update(current.bundle(), &draft.out, report, |tree| {
         ensure!(
-            current.orderer_capabilities().bars_fabric(),
+            current.orderer_capabilities().is_refused_by_fabric_orderers(),
             "the channel has no mark that Fabric's orderers refuse, so it needs no update"
         );
         Ok(make_marks_portable(tree)?)

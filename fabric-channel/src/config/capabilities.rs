@@ -126,7 +126,7 @@ impl OrdererCapabilities {
     /// Whether any group mark (a name that selects the channel's ordering group) is written as a capability, which
     /// makes Fabric's orderers refuse the channel.
     #[must_use]
-    pub fn bars_fabric(&self) -> bool {
+    pub fn is_refused_by_fabric_orderers(&self) -> bool {
         self.names().any(|name| name.starts_with(MARK_PREFIX))
     }
 
@@ -223,7 +223,10 @@ mod tests {
             let message = CapabilitiesMessage { capabilities: [(capability.to_owned(), Default::default())].into() };
             let read = OrdererCapabilities::new(message, policies.iter());
             assert_eq!((read.unknown(), read.settings(), read.group_marks().collect()), (None, Ok(None), vec![mark]));
-            assert_eq!((read.bars_fabric(), read.has_portable_marks()), (capability == mark, capability != mark));
+            assert_eq!(
+                (read.is_refused_by_fabric_orderers(), read.has_portable_marks()),
+                (capability == mark, capability != mark)
+            );
         }
     }
 }

@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 use block_store::group::{OrderingGroup, contact_of, enrolment_key_of};
 use channel_life::guard::reach::{self, ConsenterProbe, Handshake, Session};
 use channel_life::guard::{Known, Refusal};
-use channel_life::trial::{Census, Outcome, Proposal, Reply, founders};
+use channel_life::trial::{GroupReplies, Outcome, Proposal, Reply, founders};
 use fabric_channel::{ChannelConfig, Consenter};
 use futures::future::join_all;
 use mod_smart::{ReplicaId, Voters};
@@ -51,7 +51,7 @@ impl ConsenterProber<'_> {
         reach::check_move(view, founders(current, next), &probes)?;
         let asking = probes.iter().map(|(consenter, seen)| self.inquire(consenter, *seen, &next_group, next));
         let (replies, connections): (Vec<_>, Vec<_>) = join_all(asking).await.into_iter().unzip();
-        let census = Census { view, replies: &replies };
+        let census = GroupReplies { view, replies: &replies };
         if census.lacks_only_a_join(current, next) && self.do_all_consenters_answer(next).await {
             let channel = next.channel_id();
             tracing::warn!("channel {channel}: after this update it orders nothing until its new consenter has joined");

@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 use block_store::group::OrderingGroup;
 use bytes::Bytes;
 use channel_life::guard::{Known, Refusal};
-use channel_life::trial::{Inquiry, Outcome, Proposal, Reply, Standing, TRIAL_TIME, check_outcomes};
+use channel_life::trial::{Inquiry, MemberState, Outcome, Proposal, Reply, TRIAL_TIME, check_outcomes};
 use fabric_channel::ChannelConfig;
 use fabric_proto::ChannelId;
 use futures::StreamExt as _;
@@ -47,8 +47,8 @@ pub async fn inquire(route: Route<'_>, group: &OrderingGroup, channel: &ChannelI
             }
             Route::Own(connect) => TrialConnection::over(connect()),
         };
-        let standing = Standing::decode(connection.exchange(&inquiry.encode()).await?).ok()?;
-        Some((Reply::Standing(standing), Some(connection)))
+        let standing = MemberState::decode(connection.exchange(&inquiry.encode()).await?).ok()?;
+        Some((Reply::MemberState(standing), Some(connection)))
     };
     timeout(ANSWER_TIMEOUT, asking).await.ok().flatten().unwrap_or_default()
 }

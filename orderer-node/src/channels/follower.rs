@@ -161,7 +161,7 @@ impl Follower {
             }
             let sources = self.sources(&mut position, uncounted.as_deref()).await?;
             turns.on_sources(self.progress.sources());
-            turns.on_witnesses(witnesses(&self.progress.config.borrow()).ok());
+            turns.on_consenter_addresses(witnesses(&self.progress.config.borrow()).ok());
             let Some((source, last)) = turns.source(&sources) else {
                 anyhow::bail!("the configuration of the channel names no orderer that blocks could be had from");
             };

@@ -18,7 +18,7 @@ use std::sync::Arc;
 use anyhow::Context as _;
 use block_store::consenter_history::ConsenterSpan;
 use block_store::ledger::{Ledger, LedgerError};
-use channel_life::life::{ChannelStep, Event, Failure, GroupStep, Input, Occasion, Refusal, Step, Stint};
+use channel_life::life::{ChannelStep, Event, Failure, GroupStep, Input, Occasion, Refusal, RolePeriod, Step};
 use fabric_proto::ChannelId;
 use frontend_shim::identity::token::TokenError;
 use frontend_shim::links::frontend::FrontendError;
@@ -163,8 +163,8 @@ impl<'a> Performer<'a> {
                 }
             }
             ChannelStep::Survey => return Ok(Some(Input::Surveyed(id.clone(), self.survey(id).await?))),
-            ChannelStep::Order { span, group, opening, arrival, stint } => {
-                self.order(self.reporter(id, stint), span, group, opening, arrival).await?;
+            ChannelStep::Order { span, group, opening, arrival, role_period } => {
+                self.order(self.reporter(id, role_period), span, group, opening, arrival).await?;
             }
             ChannelStep::Assist(span) => {
                 if let Err(error) = self.assist(id, span).await {
@@ -173,14 +173,14 @@ impl<'a> Performer<'a> {
             }
             ChannelStep::StartGroup(span) => self.start_group(id, span).await?,
             ChannelStep::Remember(span) => self.remember(id, span)?,
-            ChannelStep::Follow { why, next, attempt, relay, stint } => {
+            ChannelStep::Follow { why, next, attempt, relay, role_period } => {
                 match relay.map(|span| self.relay(id, span)).transpose() {
                     // A block that was pulled while the ledger was being read may have moved the channel to yet another
                     // group.
                     Err(_) if self.surveyed(id)?.ledger.certified_height() > next => {
-                        return Ok(Some(Input::Event(id.clone(), stint, Event::Moved)));
+                        return Ok(Some(Input::Event(id.clone(), role_period, Event::Moved)));
                     }
-                    relayed => self.follow(self.reporter(id, stint), why, next, attempt, relayed?)?,
+                    relayed => self.follow(self.reporter(id, role_period), why, next, attempt, relayed?)?,
                 }
             }
             ChannelStep::LetMove(group) => self.let_move(id, group),
@@ -189,7 +189,7 @@ impl<'a> Performer<'a> {
             ChannelStep::DropBacklog(group) => registrar.hosting.drop_backlog(group, id)?,
             ChannelStep::HoldBack(group, readable) => self.hold_back(id, group, readable)?,
             ChannelStep::ShowRefused => self.show_failed(id, ConsensusRelation::Consenter, REFUSED.to_owned()),
-            ChannelStep::AwaitToken(stint) => self.await_token(self.reporter(id, stint)),
+            ChannelStep::AwaitToken(role_period) => self.await_token(self.reporter(id, role_period)),
             ChannelStep::ShowFailed(occasion, why) => self.report_failure(id, occasion, &why),
             ChannelStep::ShowNotTakenOver(why) => self.show_failed(id, ConsensusRelation::Other, why),
             ChannelStep::ShowShortfall => {
@@ -221,8 +221,8 @@ impl<'a> Performer<'a> {
         Ok(None)
     }
 
-    fn reporter(&self, id: &ChannelId, stint: Stint) -> Reporter {
-        Reporter { registrar: Arc::downgrade(self.registrar), id: id.clone(), stint }
+    fn reporter(&self, id: &ChannelId, role_period: RolePeriod) -> Reporter {
+        Reporter { registrar: Arc::downgrade(self.registrar), id: id.clone(), role_period }
     }
 
     fn surveyed(&self, id: &ChannelId) -> anyhow::Result<&SurveyedLedger> {

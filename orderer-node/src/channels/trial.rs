@@ -12,7 +12,7 @@ use blockcutter::limits::CONFIG_BLOCK_BYTES_MAX;
 use channel_life::guard::Refusal;
 use channel_life::notes::Note;
 use channel_life::trial;
-use channel_life::trial::{Census, FirstGroup, Inquiry, Outcome, Proposal, Reply, Standing, TRIAL_TIME};
+use channel_life::trial::{FirstGroup, GroupReplies, Inquiry, MemberState, Outcome, Proposal, Reply, TRIAL_TIME};
 use fabric_channel::{ChannelConfig, bounds, config_transaction, consenter_set};
 use fabric_proto::{ChannelId, Envelope};
 use frontend_shim::links::trial::{ANSWER_TIMEOUT, OwnNode, Route, inquire};
@@ -73,7 +73,7 @@ impl Registrar {
             writer.write_frame(encode_frame(Inquiry::KIND, &[])).await?;
             return Ok(writer.flush().await?);
         };
-        let standing = Standing { holds_channel: proposal_lock.is_some(), ..standing };
+        let standing = MemberState { holds_channel: proposal_lock.is_some(), ..standing };
         writer.write_frame(encode_frame(Inquiry::KIND, &[&standing.encode()])).await?;
         writer.flush().await?;
         let Some(proposal_lock) = proposal_lock else { return Ok(()) };
@@ -118,7 +118,7 @@ impl Registrar {
         let identity = Directory::of_group(group).shown(&identity);
         let ask = async |(member, consenter)| {
             if me == Some(member) {
-                return self.inquiry_answer(group.id(), group.plain_id()).map_or(Reply::None, Reply::Standing);
+                return self.inquiry_answer(group.id(), group.plain_id()).map_or(Reply::None, Reply::MemberState);
             }
             let mut contact = contact_of(consenter);
             contact.address = self.hosting.dialled(contact.address);
@@ -140,10 +140,10 @@ impl Registrar {
         }
         let ours = self.standing(group.id(), group.plain_id())?;
         let first = FirstGroup { ours, is_fenced, has_left };
-        if !first.needs_census(&join.config, now).map_err(anyhow::Error::msg)? {
+        if !first.needs_inquiry(&join.config, now).map_err(anyhow::Error::msg)? {
             return Ok(());
         }
-        let census = Census { view: group.view(), replies: &self.census(&group, id).await };
+        let census = GroupReplies { view: group.view(), replies: &self.census(&group, id).await };
         Ok(census.check_join(&join.config, ours.votes, now)?)
     }
 
@@ -153,16 +153,16 @@ impl Registrar {
         self.store.fenced().map_or(true, |fenced| fenced.contains(&members))
     }
 
-    fn standing(&self, group: GroupId, members: GroupId) -> anyhow::Result<Standing> {
+    fn standing(&self, group: GroupId, members: GroupId) -> anyhow::Result<MemberState> {
         match self.is_fenced(members) {
-            true => Ok(Standing::FENCED),
+            true => Ok(MemberState::FENCED),
             false => self.hosting.standing(group),
         }
     }
 
     /// What this node answers about its state in a group. `None` if its disk cannot be read: the node then counts as
     /// unreachable, so that nobody takes its journal for lost, or for kept.
-    fn inquiry_answer(&self, group: GroupId, members: GroupId) -> Option<Standing> {
+    fn inquiry_answer(&self, group: GroupId, members: GroupId) -> Option<MemberState> {
         self.standing(group, members).inspect_err(|error| tracing::error!(%error, "an inquiry gets no answer")).ok()
     }
 

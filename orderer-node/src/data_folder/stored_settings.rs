@@ -171,10 +171,7 @@ mod tests {
         keep("window = 4").unwrap();
         let error = keep("window = 1").unwrap_err();
         assert!(error.contains("`window` is 1 here and 4 there"), "{error}");
-        assert!(
-            error.contains("BFT.Ordering") && error.contains("Window: 4;"),
-            "{error}"
-        );
+        assert!(error.contains("BFT.Ordering") && error.contains("Window: 4;"), "{error}");
         assert!(error.ends_with("They were: window 4"), "{error}");
         assert!(keep("window = 4\ntentative = true").unwrap_err().contains("`tentative` is true here and false there"));
         assert_eq!(keep("window = 4"), Ok(()));

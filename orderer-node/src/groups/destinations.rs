@@ -9,7 +9,7 @@ use block_store::body::read_body;
 use block_store::consenter_history::consenter_spans;
 use block_store::ledger::Ledger;
 use bytes::Bytes;
-use channel_life::resubmission::{self, Onward, Seen};
+use channel_life::resubmission::{self, ResubmitTarget, Seen};
 use fabric_proto::ChannelId;
 use frontend_client::limits::{ENVELOPE_OVERHEAD_BYTES, SUBMITTED_BYTES_MAX};
 use frontend_shim::admission::order::{Submission, Submit, SubmitError};
@@ -159,8 +159,9 @@ impl Destinations for ChannelDestinations {
     async fn after(&self, channel: &ChannelId, group: GroupId) -> Option<Arc<dyn Submit>> {
         let mut changes = self.known.subscribe();
         let (frontend, joined, next) = {
-            let known = changes.wait_for(|known| !matches!(known.after(channel, group), Onward::Unknown)).await.ok()?;
-            let Onward::To(now) = known.after(channel, group) else { return None };
+            let known =
+                changes.wait_for(|known| !matches!(known.after(channel, group), ResubmitTarget::Unknown)).await.ok()?;
+            let ResubmitTarget::To(now) = known.after(channel, group) else { return None };
             (now.submitter.clone()?, Arc::clone(&now.history.channel), known.get(channel)?.0)
         };
         // Wait until the new group has opened the channel. Before that its members drop the channel's requests, which

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
-use channel_life::resubmission::Leaver;
+use channel_life::resubmission::RemovedConsenter;
 use fabric_channel::Consenter;
 use fabric_proto::ChannelId;
 use mod_smart::Voters;
@@ -127,7 +127,7 @@ impl HostedGroup {
     }
 
     /// The members that may still need this node, which has left the channel, to finish the move (see
-    /// [`Leaver::awaited`]). An empty answer is remembered, because the other members suspend the group or stop later.
+    /// [`RemovedConsenter::awaited`]). An empty answer is remembered, because the other members suspend the group or stop later.
     fn awaited(&self, id: &ChannelId, last: u64, height: u64) -> Voters {
         let status = *self.group.replica.status.borrow();
         let released = || self.released.lock().unwrap_or_else(PoisonError::into_inner);
@@ -136,7 +136,7 @@ impl HostedGroup {
         }
         let others: Vec<_> = self.presences().into_iter().filter(|(member, _)| *member != self.me).collect();
         let (view, delivered) = (&self.group.sessions.view, self.has_no_channels().then_some(status.delivered));
-        let awaited = Leaver { channel: id, view, others: &others, last, height, delivered }.awaited();
+        let awaited = RemovedConsenter { channel: id, view, others: &others, last, height, delivered }.awaited();
         if awaited.is_empty() && !self.holds_backlog() {
             released().insert(id.clone());
         }

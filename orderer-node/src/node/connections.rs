@@ -83,7 +83,7 @@ pub(super) async fn serve_frontends(mut accepted: mpsc::Receiver<Accepted>, regi
                 }
                 registrar.hosting().session_hosts()
             };
-            let (dismissal, binding) = (socket.dismissal(), socket.binding());
+            let (eviction, binding) = (socket.eviction(), socket.binding());
             let session = async {
                 let (greeting, caller) = (Greeting::read(socket).await?, Caller::Tls(certificate));
                 match greeting.first.kind {
@@ -93,7 +93,7 @@ pub(super) async fn serve_frontends(mut accepted: mpsc::Receiver<Accepted>, regi
                     Inquiry::KIND => registrar.serve_trial(greeting, &caller).await,
                     _ => {
                         let serving = sessions::serve_among(hosts, greeting, caller, binding);
-                        dismissal.run_until_cancelled(serving).await.unwrap_or(Ok(()))
+                        eviction.run_until_cancelled(serving).await.unwrap_or(Ok(()))
                     }
                 }
             };

@@ -431,8 +431,7 @@ async fn a_start_with_the_keys_of_another_member_does_not_lock_the_owner_out() {
     Member::start(&world, 2, &dir).await;
 }
 
-/// Why the builder does not start member 0 on what `prepare` leaves, and why the released function does not start
-/// member 1.
+/// Why no replica starts on what `prepare` leaves: the typed error of member 0, and the bare cause of member 1.
 async fn refusals<T>(prepare: impl Fn(PathBuf) -> T) -> (StartError<HostFault>, anyhow::Error) {
     let (world, dirs) = (World::new(4), [TempDir::new().unwrap(), TempDir::new().unwrap()]);
     let _prepared = dirs.each_ref().map(|dir| prepare(dir.path().join("journal")));

@@ -132,7 +132,7 @@ impl ClientWork {
 
     /// Registers a new session of a frontend, and ends any earlier one, whose connection was lost unnoticed.
     #[must_use]
-    pub fn sit(&self, group: GroupId, frontend: FrontendId) -> RegisteredSession {
+    pub fn register_session(&self, group: GroupId, frontend: FrontendId) -> RegisteredSession {
         let taken = Arc::new(CancellationToken::new());
         if let Some(earlier) = lock(&self.share.sessions).insert((group, frontend), Arc::clone(&taken)) {
             earlier.cancel();

@@ -3,7 +3,7 @@
 use std::assert_matches;
 use std::sync::Arc;
 
-use block_store::certificate::{CertificateVerifier, Seats, Verdict};
+use block_store::certificate::{CertificateVerifier, ConsenterCounts, Verdict};
 use fabric_proto::common::{Block, Metadata};
 use fabric_proto::metadata::parse_signatures_slot;
 use frontend_client::message::Bodies;
@@ -76,7 +76,7 @@ async fn signatures_that_name_no_consenter_are_not_weighed_by_their_place() {
 fn a_signer_that_only_claims_an_orderer_organisation_vouches_for_no_block() {
     let network = Network::new(&FIVE).on_etcdraft().with_impostor(4);
     let verifier = CertificateVerifier::new(&network.config, Arc::new(network.group()));
-    let (block, seats) = (network.chain(1, 100).remove(0), Seats::of(&network.config));
+    let (block, seats) = (network.chain(1, 100).remove(0), ConsenterCounts::of(&network.config));
     let header = Block::decode(block.bare()).unwrap().header.unwrap();
     let signed = |replicas: &[usize]| Metadata::decode(network.certificate(&block, replicas)).unwrap();
     assert_eq!([3, 4].map(|last| verifier.certifies_alone(&header, &signed(&[0, last]), &seats)), [true, false]);

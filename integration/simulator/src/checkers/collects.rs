@@ -59,7 +59,7 @@ impl Collects {
     }
 
     /// Looks at every set of the STOPDATA of each regency.
-    fn validate_envelopes(&mut self, view: &View) -> Result<(), String> {
+    fn judge_all(&mut self, view: &View) -> Result<(), String> {
         let size = view.n() - view.f();
         for (regency, collects) in &mut self.signed {
             let doubtful = doubtful(&self.provable, *regency, collects, size);
@@ -123,7 +123,7 @@ impl Checker for Collects {
         match seen {
             Observation::Sent(_, Message::StopData(collect)) => self.receive(scene, collect),
             Observation::Shown(collect) => self.receive(scene, collect),
-            Observation::Ended(_) => self.validate_envelopes(scene.view),
+            Observation::Ended(_) => self.judge_all(scene.view),
             _ => Ok(()),
         }
     }

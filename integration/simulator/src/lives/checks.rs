@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use channel_life::serving::Verdict;
-use channel_life::trial::Census;
+use channel_life::trial::GroupReplies;
 use fabric_proto::common::HeaderType;
 use fabric_proto::{ChannelId, canonical};
 
@@ -98,7 +98,7 @@ impl World {
         let is_back = |era: &Rc<Era>| {
             era.replica_at(place).is_none()
                 || self.standing((place, era.group.id())).votes
-                || !Census { view: era.group.view(), replies: &self.census(&era.group, id) }.can_readmit()
+                || !GroupReplies { view: era.group.view(), replies: &self.census(&era.group, id) }.can_readmit()
         };
         ledger.certified().is_some_and(|block| block.tip == newest.tip)
             && (era.replica_at(place).is_none() || orders())

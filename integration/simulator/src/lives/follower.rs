@@ -39,7 +39,7 @@ impl World {
         }
         let witnesses = self.witnesses_known_to(place, &follower);
         follower.turns.on_sources(self.newest_at(sources.iter().copied(), id, &witnesses));
-        follower.turns.on_witnesses(Some(witnesses));
+        follower.turns.on_consenter_addresses(Some(witnesses));
         let source = *follower.turns.source(&sources)?;
         if let Some(end) = self.pull(place, source, &mut follower) {
             self.note(|| format!("{place} {id}: the turn of {source} ends before block {}: {end:?}", follower.next));

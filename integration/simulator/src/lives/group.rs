@@ -137,19 +137,21 @@ impl World {
         }
     }
 
-    /// Reports the end of a channel's stint, once.
+    /// Reports the end of a channel's role period, once.
     pub(super) fn report(&mut self, place: Place, id: &ChannelId, event: Event) {
         self.report_after(Duration::ZERO, place, id, event);
     }
 
-    /// The report comes even if the stint has ended meanwhile.
+    /// The report comes even if the role period has ended meanwhile.
     pub(super) fn report_after(&mut self, pause: Duration, place: Place, id: &ChannelId, event: Event) {
         let role = self.process_mut(place).and_then(|process| process.roles.get_mut(id));
-        if let Some(Role::Ordering { stint, .. } | Role::Following { stint } | Role::Relaying { stint, .. }) = role
-            && let Some(stint) = stint.take()
+        if let Some(
+            Role::Ordering { role_period, .. } | Role::Following { role_period } | Role::Relaying { role_period, .. },
+        ) = role
+            && let Some(role_period) = role_period.take()
         {
             self.note(|| format!("{place} {id}: reports {event:?}"));
-            self.tell_after(pause, place, Input::Event(id.clone(), stint, event));
+            self.tell_after(pause, place, Input::Event(id.clone(), role_period, event));
         }
     }
 

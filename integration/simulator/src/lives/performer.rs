@@ -12,7 +12,7 @@ use channel_life::missed_move::Searches;
 use channel_life::name_reuse::{Holders, Occupant};
 use channel_life::notes::{Mark, Note};
 use channel_life::takeover::Wait;
-use channel_life::trial::Census;
+use channel_life::trial::GroupReplies;
 use fabric_proto::ChannelId;
 use mod_smart::GroupId;
 
@@ -119,13 +119,13 @@ impl World {
                 }
             }
             ChannelStep::Survey => return Ok(Some(Input::Surveyed(id.clone(), self.survey(place, id)))),
-            ChannelStep::Order { span, group, opening, stint, .. } => {
+            ChannelStep::Order { span, group, opening, role_period, .. } => {
                 let (era, ledger) = (self.span(place, id, span)?, self.ledger(place, id));
                 let has_window = ledger.first <= (era.founded_at.number + 1).saturating_sub(MEMORY as u64).max(1);
                 let founding = ledger.at(era.founded_at.number).filter(|_| opening == Opening::Vote && has_window);
                 let takeover = (opening == Opening::Takeover).then(Wait::default);
                 let searches = Searches::new(Duration::from_nanos(now.0), ledger.first);
-                self.set_role(place, id, Role::Ordering { group, stint: Some(stint), searches });
+                self.set_role(place, id, Role::Ordering { group, role_period: Some(role_period), searches });
                 self.attach(
                     place,
                     &era,
@@ -155,14 +155,14 @@ impl World {
                     .into_iter()
                     .for_each(|it| drop(it.remembered.insert(era.group.id(), Rc::clone(&era))));
             }
-            ChannelStep::Follow { why, next, attempt, relay, stint } => {
+            ChannelStep::Follow { why, next, attempt, relay, role_period } => {
                 let is_taking_over = Mark::is_asking(disk.marks.get(id).copied());
                 let follower = disk.joined.get(id).map(|join| Follower::new(Rc::clone(join), why, next, attempt, now));
-                let stint = Some(stint);
+                let role_period = Some(role_period);
                 self.set_role(
                     place,
                     id,
-                    relay.map_or(Role::Following { stint }, |span| Role::Relaying { span, stint }),
+                    relay.map_or(Role::Following { role_period }, |span| Role::Relaying { span, role_period }),
                 );
                 if let Some((process, mut follower)) = self.process_mut(place).zip(follower) {
                     follower.is_taking_over = is_taking_over;
@@ -228,7 +228,7 @@ impl World {
             (GroupStep::Sleep { settled, is_on_call }, _) => self.sleep(hosted_id, settled, is_on_call),
             (GroupStep::Inquire, Some(era)) => {
                 let replies = self.census(&era.group, era.channel());
-                if (Census { view: era.group.view(), replies: &replies }).can_readmit() {
+                if (GroupReplies { view: era.group.view(), replies: &replies }).can_readmit() {
                     self.tell_after(Duration::ZERO, place, Input::CanReadmit(group));
                 }
             }

@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use channel_life::resubmission::{Onward, Search, Seen, time_in_memory};
+use channel_life::resubmission::{ResubmitTarget, Search, Seen, time_in_memory};
 
 use super::chain::{Ledger, MEMORY};
 use super::state::memory::BacklogEntry;
@@ -42,9 +42,9 @@ impl World {
         }
         let (id, process) = (&left.channel, self.process(place)?);
         match process.destinations.after(id, group) {
-            Onward::To(()) => {}
-            Onward::Nowhere => return Some(()),
-            Onward::Unknown => return None,
+            ResubmitTarget::To(()) => {}
+            ResubmitTarget::Nowhere => return Some(()),
+            ResubmitTarget::Unknown => return None,
         }
         let (route, ledger) = (self.route(place, id)?, self.ledger(place, id));
         // It may be in a block that is being fetched.

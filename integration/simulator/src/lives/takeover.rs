@@ -69,10 +69,10 @@ impl World {
         Some(())
     }
 
-    /// A follower reports the first block of a group once, and its stint goes on.
+    /// A follower reports the first block of a group once, and its role period goes on.
     pub(super) fn look_for_continuation(&mut self, place: Place, id: &ChannelId) -> Option<()> {
-        let (Role::Following { stint: Some(stint) } | Role::Relaying { stint: Some(stint), .. }) =
-            *self.role(place, id)?
+        let (Role::Following { role_period: Some(role_period) }
+        | Role::Relaying { role_period: Some(role_period), .. }) = *self.role(place, id)?
         else {
             return None;
         };
@@ -81,7 +81,7 @@ impl World {
         disk.ledgers.get(id)?.newest.as_ref().filter(|newest| newest.is_ordered())?;
         follower.is_taking_over = false;
         self.count("followers that saw a takeover end");
-        self.tell_after(Duration::ZERO, place, Input::Event(id.clone(), stint, Event::Continued));
+        self.tell_after(Duration::ZERO, place, Input::Event(id.clone(), role_period, Event::Continued));
         Some(())
     }
 }

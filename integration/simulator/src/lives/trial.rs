@@ -7,7 +7,7 @@ use blockcutter::update_rule::Signers;
 use bytes::Bytes;
 use channel_life::guard::{Known, Refusal};
 use channel_life::notes::Note;
-use channel_life::trial::{self, Census, FirstGroup, Outcome, Reply, Standing, TRIAL_TIME};
+use channel_life::trial::{self, FirstGroup, GroupReplies, MemberState, Outcome, Reply, TRIAL_TIME};
 use fabric_channel::ChannelConfig;
 use fabric_proto::ChannelId;
 use mod_smart::settings::GroupSettings;
@@ -25,13 +25,13 @@ struct Part {
 }
 
 impl World {
-    pub(super) fn standing(&self, hosted_id @ (place, group): HostedId) -> Standing {
+    pub(super) fn standing(&self, hosted_id @ (place, group): HostedId) -> MemberState {
         let (disk, replica) = (&self.nodes[place].disk, self.run_of(hosted_id).map(|run| &run.replica));
         // All settings here are plain ones, so the id is the plain id.
         if disk.fenced.contains(&group) {
-            return Standing::FENCED;
+            return MemberState::FENCED;
         }
-        Standing {
+        MemberState {
             has_begun: disk.notes.has_begun(group) || replica.is_some_and(|replica| replica.delivered().0 > 0),
             votes: replica.map_or(disk.groups.get(&group).is_some_and(|it| it.has_decided), |it| !it.is_silent()),
             holds_channel: false,
@@ -43,13 +43,14 @@ impl World {
         let reply = |place: Place| {
             let standing = match self.false_claim(place, group) {
                 Some(is_well) => {
-                    Standing { has_begun: true, votes: is_well, holds_channel: is_well, is_on_call: is_well }
+                    MemberState { has_begun: true, votes: is_well, holds_channel: is_well, is_on_call: is_well }
                 }
-                None => {
-                    Standing { holds_channel: self.kept_up(place, id).is_some(), ..self.standing((place, group.id())) }
-                }
+                None => MemberState {
+                    holds_channel: self.kept_up(place, id).is_some(),
+                    ..self.standing((place, group.id()))
+                },
             };
-            self.process(place).map_or(Reply::None, |_| Reply::Standing(standing))
+            self.process(place).map_or(Reply::None, |_| Reply::MemberState(standing))
         };
         group.consenters().iter().map(|consenter| reply(consenter.id as Place - 1)).collect()
     }
@@ -66,10 +67,10 @@ impl World {
         let ours = self.standing((place, group.id()));
         let has_left = self.nodes[place].disk.left.get(id).is_some_and(|left| left.has_chain(join.tip.header_hash));
         let first = FirstGroup { ours, is_fenced: self.nodes[place].disk.fenced.contains(&group.plain_id()), has_left };
-        if join.tip.number > 0 || !first.needs_census(&join.era.config, self.date())? {
+        if join.tip.number > 0 || !first.needs_inquiry(&join.era.config, self.date())? {
             return Ok(());
         }
-        Census { view: group.view(), replies: &self.census(group, id) }
+        GroupReplies { view: group.view(), replies: &self.census(group, id) }
             .check_join(&join.era.config, ours.votes, self.date())
             .map_err(|refusal| refusal.to_string())
     }
@@ -78,7 +79,7 @@ impl World {
     pub(super) fn try_move(&mut self, current: &Era, next: &ChannelConfig) -> Result<(), String> {
         let (id, group) = (current.channel(), current.group.coming(next).map_err(|error| error.to_string())?);
         let replies = self.census(&group, id);
-        let census = Census { view: group.view(), replies: &replies };
+        let census = GroupReplies { view: group.view(), replies: &replies };
         census.check_move(&current.config, next, self.date()).map_err(|refusal| refusal.to_string())?;
         let founders = census.may_be_new().then(|| trial::founders(&current.config, next));
         let mut begin = |place: Place| {

@@ -29,9 +29,9 @@ impl World {
         seats.iter().for_each(|hosted_id| _ = self.report_to_members(*hosted_id));
         for (id, role) in roles {
             match role {
-                Role::Ordering { group, stint: Some(_), .. } => _ = self.tend_consenter((place, group), &id),
-                Role::Following { stint: Some(_) } => _ = self.follow(place, &id),
-                Role::Relaying { span, stint: Some(_) } => _ = self.relay(place, &id, span),
+                Role::Ordering { group, role_period: Some(_), .. } => _ = self.tend_consenter((place, group), &id),
+                Role::Following { role_period: Some(_) } => _ = self.follow(place, &id),
+                Role::Relaying { span, role_period: Some(_) } => _ = self.relay(place, &id, span),
                 _ => {}
             }
             self.look_for_continuation(place, &id);

@@ -49,8 +49,8 @@ pub(super) async fn serve_all(shared: Arc<Shared>, mut accepted: mpsc::Receiver<
         while tasks.try_join_next().is_some() {}
         let (shared, reads) = (Arc::clone(&shared), reads.clone());
         tasks.spawn(async move {
-            let (address, dismissal) = (connection.peer, connection.socket.dismissal());
-            let ended = dismissal.run_until_cancelled(serve(&shared, reads, connection)).await;
+            let (address, eviction) = (connection.peer, connection.socket.eviction());
+            let ended = eviction.run_until_cancelled(serve(&shared, reads, connection)).await;
             let Err(why) = ended.unwrap_or_else(|| Err(anyhow!("its place went to another connection")));
             tracing::debug!(%address, "a client's connection has ended: {why:#}");
         });

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
-use block_store::certificate::{CertificateVerifier, Seats};
+use block_store::certificate::{CertificateVerifier, ConsenterCounts};
 use block_store::group::ordering_group_after;
 use fabric_channel::ChannelConfig;
 use fabric_proto::common::Block;
@@ -14,7 +14,7 @@ use replica_host::settings::GroupSettings;
 pub(crate) struct Certificates {
     settings: GroupSettings,
     /// The verifier for the config sequence that was needed last.
-    verifier: Mutex<Option<(u64, CertificateVerifier, Seats)>>,
+    verifier: Mutex<Option<(u64, CertificateVerifier, ConsenterCounts)>>,
 }
 
 impl Certificates {
@@ -29,7 +29,7 @@ impl Certificates {
             Some(known) => known,
             None => {
                 let group = ordering_group_after(config, 0, &self.settings).map_err(|error| error.to_string())?;
-                (config.sequence(), CertificateVerifier::new(config, Arc::new(group)), Seats::of(config))
+                (config.sequence(), CertificateVerifier::new(config, Arc::new(group)), ConsenterCounts::of(config))
             }
         };
         let (_, verifier, seats) = last.insert(known);

@@ -4,7 +4,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use channel_life::life::{GroupState, GroupStep, Input};
-use channel_life::trial::Census;
+use channel_life::trial::GroupReplies;
 use fabric_proto::ChannelId;
 use mod_smart::GroupId;
 use tokio::time::Instant;
@@ -104,7 +104,7 @@ impl Registrar {
         let Some(span) = self.table.rejoins().span(id) else { return false };
         let Ok(group) = self.hosting.former_group(&span) else { return false };
         let replies = self.census(&group, span.config.channel_id()).await;
-        let can_readmit = Census { view: group.view(), replies: &replies }.can_readmit();
+        let can_readmit = GroupReplies { view: group.view(), replies: &replies }.can_readmit();
         if !can_readmit {
             self.table.rejoins().note_answer(id, false);
         }

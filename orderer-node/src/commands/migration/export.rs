@@ -304,7 +304,7 @@ impl<'a> Chain<'a> {
     fn obstacles(&self) -> anyhow::Result<Vec<String>> {
         let newest = self.ledger.certified_height() - 1;
         let (config, mut found) = (config_of(&self.ledger, last_config(&self.ledger, newest)?)?, Vec::new());
-        if config.orderer_capabilities().bars_fabric() {
+        if config.orderer_capabilities().is_refused_by_fabric_orderers() {
             found.push("Fabric's orderers refuse its group marks: send the update of `channel update portable-marks`");
         }
         if config.awaits_bft_capability() {
@@ -321,7 +321,7 @@ impl<'a> Chain<'a> {
             }
         }
         let unlisted = allowlist::check_options(config.bundle()).err().into_iter();
-        let unlisted = unlisted.chain(allowlist::peer_stoppers(config.bundle())).map(|part| part.to_string());
+        let unlisted = unlisted.chain(allowlist::parts_that_stop_peers(config.bundle())).map(|part| part.to_string());
         let of_raft = check_raft_metadata(&config).err().map(|why| format!("Raft would refuse its metadata: {why}"));
         Ok(found.into_iter().map(str::to_owned).chain(unlisted).chain(of_raft).collect())
     }

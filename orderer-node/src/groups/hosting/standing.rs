@@ -3,7 +3,7 @@
 
 use anyhow::anyhow;
 use channel_life::notes::Note;
-use channel_life::trial::Standing;
+use channel_life::trial::MemberState;
 use mod_smart::GroupId;
 use replica_host::journal::exists_in;
 
@@ -18,7 +18,7 @@ impl Hosting {
     ///
     /// # Errors
     /// A folder cannot be read. That is no lost journal: the text names the cause and the remedy.
-    pub(crate) fn standing(&self, group: GroupId) -> anyhow::Result<Standing> {
+    pub(crate) fn standing(&self, group: GroupId) -> anyhow::Result<MemberState> {
         let status = self.find(group).map(|hosted| *hosted.group.replica.status.borrow());
         let has_begun = self.store.notes().has_begun(group) || status.is_some_and(|status| status.delivered.0 > 0);
         let votes = status.map_or_else(|| self.would_vote(group), |status| Ok(!status.is_silent)).map_err(|error| {
@@ -28,7 +28,7 @@ impl Hosting {
                 describe(&error)
             )
         })?;
-        Ok(Standing {
+        Ok(MemberState {
             has_begun,
             votes,
             holds_channel: false,

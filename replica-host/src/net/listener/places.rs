@@ -95,7 +95,7 @@ pub(super) struct Place {
 pub(super) struct Activity {
     /// When the connection last received something, in milliseconds since the first connection of this process.
     last_read_ms: AtomicU64,
-    pub(super) dismissal: CancellationToken,
+    pub(super) eviction: CancellationToken,
     /// The wakers to notify on eviction. There are two, because reading and writing may be done by different tasks.
     reader: AtomicWaker,
     writer: AtomicWaker,
@@ -244,11 +244,11 @@ impl Activity {
             Half::Reading => self.reader.register(waker),
             Half::Writing => self.writer.register(waker),
         }
-        self.dismissal.is_cancelled()
+        self.eviction.is_cancelled()
     }
 
     fn evict(&self) {
-        self.dismissal.cancel();
+        self.eviction.cancel();
         self.reader.wake();
         self.writer.wake();
     }

@@ -55,8 +55,8 @@ impl Socket {
     /// Only a task that reads or writes sees the socket fail. A task that can wait long for anything else must run
     /// under this token, or each new connection of its peer leaves a task and a socket behind.
     #[must_use]
-    pub fn dismissal(&self) -> CancellationToken {
-        self.place.activity.dismissal.child_token()
+    pub fn eviction(&self) -> CancellationToken {
+        self.place.activity.eviction.child_token()
     }
 
     /// Fails once the connection is evicted, and wakes a waiting task then.

@@ -243,11 +243,11 @@ async fn a_connection_that_neither_reads_nor_writes_learns_that_it_has_lost_its_
     world.listener = listener.start(Security::Tls(config(&world.server)), acceptors, ListenerLimits::default());
     let _first = world.dial(Some(&world.client), ALPN_FRONTEND).await.unwrap();
     let earlier = next(&mut accepted).await;
-    let dismissal = earlier.socket.dismissal();
-    assert!(!dismissal.is_cancelled());
+    let eviction = earlier.socket.eviction();
+    assert!(!eviction.is_cancelled());
     let _second = world.dial(Some(&world.client), ALPN_FRONTEND).await.unwrap();
     let later = next(&mut accepted).await;
-    assert!(dismissal.is_cancelled() && !later.socket.dismissal().is_cancelled());
+    assert!(eviction.is_cancelled() && !later.socket.eviction().is_cancelled());
 }
 
 /// Self-signed certificates, for more frontends than there are places.

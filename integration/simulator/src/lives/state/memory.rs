@@ -7,7 +7,7 @@ use std::sync::Arc;
 use block_store::group::OrderingGroup;
 use blockcutter::{Command, Ordering, Output, Rules, Tip};
 use bytes::Bytes;
-use channel_life::life::Stint;
+use channel_life::life::RolePeriod;
 use channel_life::missed_move::Searches;
 use channel_life::report::MemberReport;
 use channel_life::takeover::Wait;
@@ -20,12 +20,12 @@ use replica_host::replica::own_requests::OwnRequests;
 use crate::lives::chain::{Block, Era, Route};
 use crate::queue::Place;
 
-/// What the node does for a channel. Its stint is taken when its end is reported.
+/// What the node does for a channel. Its role_period is taken when its end is reported.
 #[derive(Clone, Debug)]
 pub(in crate::lives) enum Role {
-    Ordering { group: GroupId, stint: Option<Stint>, searches: Searches },
-    Following { stint: Option<Stint> },
-    Relaying { span: usize, stint: Option<Stint> },
+    Ordering { group: GroupId, role_period: Option<RolePeriod>, searches: Searches },
+    Following { role_period: Option<RolePeriod> },
+    Relaying { span: usize, role_period: Option<RolePeriod> },
     Waiting,
     Failed,
 }

@@ -6,7 +6,7 @@ use std::time::SystemTime;
 use blockcutter::update_rule::Signers;
 use bytes::Bytes;
 use channel_life::guard::{self, Authors, Known, Refusal};
-use channel_life::trial::{Census, Outcome, Reply, Standing, check_outcomes};
+use channel_life::trial::{GroupReplies, MemberState, Outcome, Reply, check_outcomes};
 use fabric_channel::authoring::edit::{
     BatchEdit, ConsenterEdit, ConsenterSelector, remove_consenter, replace_consenter, set_endpoints, set_group_mark,
 };
@@ -143,8 +143,8 @@ fn a_second_consenter_joins_first_unless_any_orderer_could_read_and_sign_in_its_
         })
     };
     let view = mod_smart::View::flat(mod_smart::GroupId([1; 32]), 2).unwrap();
-    let reply = |holds_channel| Standing { has_begun: false, votes: false, holds_channel, is_on_call: false };
-    let census = Census { view: &view, replies: &[true, false].map(|holds| Reply::Standing(reply(holds))) };
+    let reply = |holds_channel| MemberState { has_begun: false, votes: false, holds_channel, is_on_call: false };
+    let census = GroupReplies { view: &view, replies: &[true, false].map(|holds| Reply::MemberState(reply(holds))) };
     let may_join_later = |edit: &dyn Fn(&mut ConfigTree)| census.lacks_only_a_join(&with(1, &|_| {}), &with(2, edit));
     assert!(may_join_later(&|_| {}));
     let both = || out_of(2, &[(ORDERER_MSP_ID, Member); 2]);
