@@ -22,8 +22,13 @@ pub enum Failure {
         /// Bytes allowed.
         bytes_max: usize,
     },
-    /// More hashing than an input of this length may cost, in bytes.
-    Hashing { hashed: u64, hashed_max: u64 },
+    /// More hashing than an input of this length may cost.
+    Hashing {
+        /// Bytes hashed.
+        hashed: u64,
+        /// Bytes allowed.
+        hashed_max: u64,
+    },
     /// More time than any input may take.
     Time(Duration),
 }
@@ -123,6 +128,7 @@ impl fmt::Display for Failure {
         match self {
             Self::Panic => f.write_str("panicked"),
             Self::Memory { peak, bytes_max } => write!(f, "took {peak} bytes of memory, {bytes_max} are allowed"),
+            Self::Hashing { hashed, hashed_max } => write!(f, "hashed {hashed} bytes, {hashed_max} are allowed"),
             Self::Time(time) => write!(f, "took {time:?}, {RUN_TIME_MAX:?} are allowed"),
         }
     }
