@@ -17,8 +17,8 @@ use crate::ledger::Link;
 
 /// A request from the fetching node to the node that has the blocks.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Ask {
-    /// Requests the headers from block `last` downwards. Answered by [`Told::Links`].
+pub enum FetchRequest {
+    /// Requests the headers from block `last` downwards. Answered by [`FetchResponse::Links`].
     Links {
         channel: ChannelId,
         /// The number of the highest block.
@@ -26,7 +26,7 @@ pub enum Ask {
         /// How many headers, [`LINKS_MAX`] at most.
         count: u16,
     },
-    /// Requests consecutive blocks. Answered by some [`Told::Block`] in order, then [`Told::End`].
+    /// Requests consecutive blocks. Answered by some [`FetchResponse::Block`] in order, then [`FetchResponse::End`].
     Blocks {
         channel: ChannelId,
         /// The number of the first block.
@@ -38,7 +38,7 @@ pub enum Ask {
 
 /// An answer from the node that has the blocks to the fetching node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Told {
+pub enum FetchResponse {
     /// The serving node accepts the connection, so the fetching node may send requests.
     Welcome,
     /// The serving node refuses the connection, for this reason.
@@ -62,7 +62,7 @@ pub struct FetchedBlock {
     pub body: Bytes,
 }
 
-impl Ask {
+impl FetchRequest {
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let (kind, channel, number, count) = match self {
@@ -88,7 +88,7 @@ impl Ask {
     }
 }
 
-impl Told {
+impl FetchResponse {
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let mut writer = Writer::default();
@@ -198,60 +198,64 @@ mod tests {
     fn every_message_survives_its_bytes_and_is_consumed_whole() {
         let channel: ChannelId = "ch1".parse().unwrap();
         let asks = [
-            Ask::Links { channel: channel.clone(), last: u64::MAX, count: 512 },
-            Ask::Blocks { channel, from: 7, count: 64 },
+            FetchRequest::Links { channel: channel.clone(), last: u64::MAX, count: 512 },
+            FetchRequest::Blocks { channel, from: 7, count: 64 },
         ];
         for ask in asks {
-            assert_eq!(Ask::decode(frame(&ask.encode())).unwrap(), ask);
-            assert!(Told::decode(frame(&ask.encode())).is_err(), "the directions do not share kinds");
+            assert_eq!(FetchRequest::decode(frame(&ask.encode())).unwrap(), ask);
+            assert!(FetchResponse::decode(frame(&ask.encode())).is_err(), "the directions do not share kinds");
             let longer = [&ask.encode()[..], b"x"].concat();
-            assert!(Ask::decode(frame(&longer.into())).is_err());
+            assert!(FetchRequest::decode(frame(&longer.into())).is_err());
         }
         let link = Link { previous_hash: [1; 32], data_hash: [2; 32] };
         let given =
             FetchedBlock { number: 9, signatures: Bytes::from_static(b"slot"), body: Bytes::from_static(b"data") };
         let told = [
-            Told::Welcome,
-            Told::Refused("no".to_owned()),
-            Told::Links(vec![link; 3]),
-            Told::Links(vec![]),
-            Told::Block(given),
-            Told::End(10),
+            FetchResponse::Welcome,
+            FetchResponse::Refused("no".to_owned()),
+            FetchResponse::Links(vec![link; 3]),
+            FetchResponse::Links(vec![]),
+            FetchResponse::Block(given),
+            FetchResponse::End(10),
         ];
         for told in told {
-            assert_eq!(Told::decode(frame(&told.encode())).unwrap(), told);
+            assert_eq!(FetchResponse::decode(frame(&told.encode())).unwrap(), told);
             let longer = [&told.encode()[..], b"x"].concat();
-            assert!(Told::decode(frame(&longer.into())).is_err(), "{told:?}");
+            assert!(FetchResponse::decode(frame(&longer.into())).is_err(), "{told:?}");
         }
     }
 
     #[test]
     fn too_much_is_refused_before_it_costs_memory() {
         let link = Link { previous_hash: [1; 32], data_hash: [2; 32] };
-        assert!(Told::decode(frame(&Told::Links(vec![link; LINKS_MAX + 1]).encode())).is_err());
+        assert!(FetchResponse::decode(frame(&FetchResponse::Links(vec![link; LINKS_MAX + 1]).encode())).is_err());
         let signatures = Bytes::from(vec![0; SIGNATURES_BYTES_MAX + 1]);
         let given = FetchedBlock { number: 9, signatures, body: Bytes::new() };
-        assert!(Told::decode(frame(&Told::Block(given).encode())).is_err());
+        assert!(FetchResponse::decode(frame(&FetchResponse::Block(given).encode())).is_err());
     }
 
     #[test]
     fn signatures_do_not_keep_the_body_that_came_with_them() {
         let given = FetchedBlock { number: 9, signatures: vec![1; 5000].into(), body: vec![2; 1 << 20].into() };
-        let Told::Block(given) = Told::decode(frame(&Told::Block(given).encode())).unwrap() else { panic!() };
+        let FetchResponse::Block(given) = FetchResponse::decode(frame(&FetchResponse::Block(given).encode())).unwrap()
+        else {
+            panic!()
+        };
         assert!(given.body.is_unique());
     }
 
     #[test]
     fn a_refusal_cannot_write_lines_of_its_own_into_our_log() {
-        let told = Told::decode(frame(&Told::Refused("a\nERROR b\u{1b}[31m".to_owned()).encode())).unwrap();
-        assert_eq!(told, Told::Refused(r"a\nERROR b\u{1b}[31m".to_owned()));
+        let told =
+            FetchResponse::decode(frame(&FetchResponse::Refused("a\nERROR b\u{1b}[31m".to_owned()).encode())).unwrap();
+        assert_eq!(told, FetchResponse::Refused(r"a\nERROR b\u{1b}[31m".to_owned()));
     }
 
     proptest! {
         #[test]
         fn any_payload_decodes_or_is_refused(kind in any::<u8>(), payload in proptest::collection::vec(any::<u8>(), 0..200)) {
-            let _ = Ask::decode(Frame { kind, payload: payload.clone().into() });
-            let _ = Told::decode(Frame { kind, payload: payload.into() });
+            let _ = FetchRequest::decode(Frame { kind, payload: payload.clone().into() });
+            let _ = FetchResponse::decode(Frame { kind, payload: payload.into() });
         }
     }
 }

@@ -32,7 +32,7 @@ use crate::closing::Closings;
 use crate::command::{self, Command, CommandError};
 use crate::config_block::{ConfigBlock, ConfigBlockReject};
 use crate::level::{Level, Members, cost};
-use crate::opening::{Marks, Opening, Stretch};
+use crate::opening::{Marks, Opening, OrderedRange};
 
 /// The configurations in force, by channel.
 pub type Configurations = BTreeMap<ChannelId, Arc<ChannelConfig>>;
@@ -59,7 +59,7 @@ pub struct Rules {
     /// The last config sequence of each channel that has moved to another group, and whose configuration this group has
     /// dropped.
     pub(crate) moved: BTreeMap<ChannelId, u64>,
-    pub(crate) stretches: BTreeMap<ChannelId, Stretch>,
+    pub(crate) ordered_ranges: BTreeMap<ChannelId, OrderedRange>,
     pub(crate) closings: Closings,
     pub(crate) level: Level,
     pub(crate) marks: Marks,
@@ -80,8 +80,8 @@ impl Rules {
     /// The part of the channel's chain that the group had ordered when these `Rules` were copied from the group's
     /// state.
     #[must_use]
-    pub fn stretch(&self, channel: &ChannelId) -> Option<Stretch> {
-        self.stretches.get(channel).copied()
+    pub fn ordered_range(&self, channel: &ChannelId) -> Option<OrderedRange> {
+        self.ordered_ranges.get(channel).copied()
     }
 
     /// The channel names under which the group has closed a chain, or has votes to close one.
@@ -107,7 +107,9 @@ impl Rules {
             return true;
         };
         *sequence >= self.closings.base(channel)
-            && self.stretch(channel).is_none_or(|it| if it.is_moved { keeps(channel) } else { !has_left(channel) })
+            && self
+                .ordered_range(channel)
+                .is_none_or(|it| if it.is_moved { keeps(channel) } else { !has_left(channel) })
     }
 
     /// Whether the config sequence that a request names is in force or has been. `sequence` includes the offset that
@@ -142,7 +144,7 @@ impl Rules {
         members: Option<&Members>,
         verification: Verification,
     ) -> Result<Vec<Command>, Objection> {
-        self.admit_with_verified(body, origin, members, (verification, &[]))
+        self.admit_with_verified(body, origin, members, verification, &[])
     }
 
     /// Like [`Self::admit`], but does not verify the envelopes again that this process has verified already. `admitted`
@@ -152,7 +154,8 @@ impl Rules {
         body: &Bytes,
         origin: Client,
         members: Option<&Members>,
-        (verification, admitted): (Verification, &[bool]),
+        verification: Verification,
+        admitted: &[bool],
     ) -> Result<Vec<Command>, Objection> {
         let commands = command::decode(body.clone()).map_err(CommandReject::from)?;
         let parts = self.parts(&commands, origin, members, admitted)?;
@@ -168,7 +171,8 @@ impl Rules {
         &self,
         body: &Bytes,
         origin: Client,
-        (verification, admitted): (Verification, &[bool]),
+        verification: Verification,
+        admitted: &[bool],
     ) -> Result<Vec<Command>, Objection> {
         let commands = command::decode(body.clone()).map_err(CommandReject::from)?;
         let parts = self.parts(&commands, origin, None, admitted)?;

@@ -40,7 +40,7 @@ pub use fabric_proto::block::Tip;
 pub use level::Level;
 pub use limits::OPENING_VOTES_PER_REPLICA_MAX;
 pub use opening_votes::{GenesisDigest, OpeningVote};
-pub use ordering::{Ordering, Stretch};
+pub use ordering::{OrderedRange, Ordering};
 pub use output::{CutBlock, Output, SkipReason};
 pub use request_batch::RequestBatchBuilder;
 pub use snapshot::RestoreError;

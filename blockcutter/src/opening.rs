@@ -33,7 +33,7 @@ pub(crate) struct Opening {
 
 /// The part of a chain that one group has ordered since it opened it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Stretch {
+pub struct OrderedRange {
     /// The block after which the group began to order.
     pub opened_at: Tip,
     /// The last block that the group cut.

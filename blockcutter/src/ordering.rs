@@ -29,7 +29,7 @@ use crate::command::Command;
 use crate::config_block::ConfigBlockReject;
 use crate::level::{Level, cost};
 use crate::limits::CHANNELS_MAX;
-pub use crate::opening::Stretch;
+pub use crate::opening::OrderedRange;
 use crate::opening::{Mode, Opening};
 use crate::opening_votes::OpeningVote;
 use crate::ordered::EnvelopeDigest;
@@ -46,19 +46,20 @@ struct OrderedEnvelopes<'a> {
 impl Ordering {
     /// Executes a request body of `client` that instance `at` ordered, and appends the results to `out`.
     pub fn apply(&mut self, at: InstanceId, client: Client, body: &Bytes, out: &mut Vec<Output>) {
-        self.apply_noting(at, (client, body), out, &mut |_, _| {});
+        self.apply_noting(at, client, body, out, &mut |_, _| {});
     }
 
     /// Like [`Self::apply`], and calls `note` for each ordinary envelope that is ordered, or skipped as a duplicate.
     pub fn apply_noting(
         &mut self,
         at: InstanceId,
-        (client, body): (Client, &Bytes),
+        client: Client,
+        body: &Bytes,
         out: &mut Vec<Output>,
         note: &mut Note<'_>,
     ) {
         let mut execution = self.execute(at, out);
-        execution.apply((client, body), &[], note);
+        execution.apply(client, body, &[], note);
         execution.finish(&[]);
     }
 
@@ -94,24 +95,29 @@ impl Ordering {
     pub fn rules(&self) -> Rules {
         let moved = self.tombstones.iter().map(|(channel, tombstone)| (channel.clone(), tombstone.sequence)).collect();
         let names = self.chains.keys().chain(self.tombstones.keys());
-        let stretches = names.filter_map(|channel| Some((channel.clone(), self.stretch(channel)?))).collect();
+        let ordered_ranges =
+            names.filter_map(|channel| Some((channel.clone(), self.ordered_range(channel)?))).collect();
         let (configurations, closings) = (Arc::new(self.configurations()), self.closings.clone());
-        Rules { configurations, moved, stretches, closings, level: self.level, marks: self.marks }
+        Rules { configurations, moved, ordered_ranges, closings, level: self.level, marks: self.marks }
     }
 
     /// The part of the chain that this group ordered, for a channel that is open or has moved.
     #[must_use]
-    pub fn stretch(&self, channel: &ChannelId) -> Option<Stretch> {
+    pub fn ordered_range(&self, channel: &ChannelId) -> Option<OrderedRange> {
         if let Some(&Chain { opened_at, tip, is_moved, .. }) = self.chains.get(channel) {
-            return Some(Stretch { opened_at, tip, is_moved });
+            return Some(OrderedRange { opened_at, tip, is_moved });
         }
-        self.tombstones.get(channel).map(|&Tombstone { opened_at, tip, .. }| Stretch { opened_at, tip, is_moved: true })
+        self.tombstones.get(channel).map(|&Tombstone { opened_at, tip, .. }| OrderedRange {
+            opened_at,
+            tip,
+            is_moved: true,
+        })
     }
 
     /// The last block of a channel that is open or has moved.
     #[must_use]
     pub fn tip(&self, channel: &ChannelId) -> Option<Tip> {
-        Some(self.stretch(channel)?.tip)
+        Some(self.ordered_range(channel)?.tip)
     }
 
     #[must_use]
@@ -297,8 +303,8 @@ impl Ordering {
         replica: ReplicaId,
         mode: Mode,
     ) -> Result<Option<Opening>, SkipReason> {
-        if let Some(stretch) = self.stretch(channel) {
-            let is_same = mode.tip() == Some(stretch.opened_at);
+        if let Some(range) = self.ordered_range(channel) {
+            let is_same = mode.tip() == Some(range.opened_at);
             return Err(if is_same { SkipReason::ChannelOpen } else { SkipReason::OtherGenesis });
         }
         let vote = OpeningVote { channel: channel.clone(), replica, genesis: mode.digest() };

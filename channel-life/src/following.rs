@@ -176,7 +176,7 @@ impl Turns {
 
     /// Records why pulling from the endpoint `source` has ended, and says what to do next. `sources` is the number of
     /// all endpoints, and `next` the first block still missing.
-    pub fn on_end(&mut self, (source, sources): (&str, usize), next: u64, end: End) -> Next {
+    pub fn on_end(&mut self, source: &str, sources: usize, next: u64, end: End) -> Next {
         let has_advanced = std::mem::replace(&mut self.next, next) < next;
         if has_advanced {
             (self.answers, self.newest_from) = (Answers::default(), Some(source.to_owned()));
@@ -319,7 +319,7 @@ mod tests {
         for (next, end) in [(1, End::Unfit), (6, End::Contradicts), (6, End::Forbidden)] {
             let mut turns = turns(next);
             let mut believes = |source| {
-                let goes_on = matches!(turns.on_end((source, 8), next, end), Next::Turn(_));
+                let goes_on = matches!(turns.on_end(source, 8, next, end), Next::Turn(_));
                 !goes_on || turns.is_forbidden(["c"].into_iter())
             };
             assert_eq!(["a:7050", "a:7051", "a:7050"].map(&mut believes), [false; 3], "{end:?}");
@@ -331,22 +331,22 @@ mod tests {
     #[test]
     fn a_follower_is_forbidden_only_if_a_correct_source_says_so() {
         let (mut turns, all) = (turns(1), || ["a", "b", "c", "d"].into_iter());
-        (0..3).for_each(|_| _ = turns.on_end(("a", 4), 1, End::Forbidden));
+        (0..3).for_each(|_| _ = turns.on_end("a", 4, 1, End::Forbidden));
         assert!(!turns.is_forbidden(all()));
         assert!(turns.is_forbidden(["a"].into_iter()), "there is no other source");
-        turns.on_end(("b", 4), 1, End::Forbidden);
+        turns.on_end("b", 4, 1, End::Forbidden);
         assert!(turns.is_forbidden(all()));
         let mut grown = turns.clone();
         grown.on_consenter_addresses(addresses(7));
         assert!(!grown.is_forbidden(all()));
-        turns.on_end(("b", 4), 1, End::Silent);
+        turns.on_end("b", 4, 1, End::Silent);
         assert!(!turns.is_forbidden(all()));
     }
 
     #[test]
     fn however_many_sources_are_dead_each_is_asked_again_after_one_long_pause() {
         let mut turns = turns(6);
-        let mut pause = || match turns.on_end(("a", 7), 6, End::Failed) {
+        let mut pause = || match turns.on_end("a", 7, 6, End::Failed) {
             Next::Turn(pause) => pause,
             other => panic!("{other:?}"),
         };
@@ -358,16 +358,16 @@ mod tests {
     #[test]
     fn a_source_does_not_count_again_under_another_address() {
         let mut turns = turns(1);
-        turns.on_end(("a", 4), 2, End::Unfit);
+        turns.on_end("a", 4, 2, End::Unfit);
         turns.on_other_addresses();
-        assert_matches!(turns.on_end(("b", 4), 2, End::Unfit), Next::Turn(_));
+        assert_matches!(turns.on_end("b", 4, 2, End::Unfit), Next::Turn(_));
     }
 
     #[test]
     fn onboarding_gives_a_block_more_time_once_no_source_was_in_time_with_it() {
         let mut turns = turns(1);
         let mut after = |source, next, end| {
-            turns.on_end((source, 4), next, end);
+            turns.on_end(source, 4, next, end);
             turns.timeout(next).as_secs()
         };
         let mut round = || ["a", "b", "c", "d"].map(|source| after(source, 1, End::Silent));
@@ -381,16 +381,16 @@ mod tests {
         let mut turns = turns(6);
         let round = |turns: &mut Turns| {
             for source in ["a", "b", "c", "d"] {
-                turns.on_end((source, 4), 6, End::Silent);
+                turns.on_end(source, 4, 6, End::Silent);
             }
             turns.timeout(6).as_secs()
         };
         assert_eq!([(); 3].map(|()| round(&mut turns)), [15; 3]);
         turns.on_sources(Sources::Have(7));
         assert_eq!([(); 3].map(|()| round(&mut turns)), [30, 60, 60]);
-        turns.on_end(("a", 4), 7, End::Over);
+        turns.on_end("a", 4, 7, End::Over);
         assert_eq!([7, 8].map(|number| turns.timeout(number).as_secs()), [60, 15]);
-        turns.on_end(("b", 4), 8, End::Over);
+        turns.on_end("b", 4, 8, End::Over);
         turns.on_sources(Sources::Have(8));
         assert_eq!(turns.timeout(8), QUIET_MAX, "it had caught up");
     }
@@ -399,9 +399,9 @@ mod tests {
     fn a_follower_with_few_endpoints_gives_up_a_chain_that_none_continues() {
         let last_round = |next, ends: &[(&str, End)]| {
             let mut turns = turns(next - 1);
-            turns.on_end(("a", ends.len()), next, End::Over);
+            turns.on_end("a", ends.len(), next, End::Over);
             let mut all =
-                ends.iter().cycle().take(100).map(|(source, end)| turns.on_end((source, ends.len()), next, *end));
+                ends.iter().cycle().take(100).map(|(source, end)| turns.on_end(source, ends.len(), next, *end));
             all.position(|next| !matches!(next, Next::Turn(_))).map(|turn| 1 + turn / ends.len())
         };
         assert_eq!(last_round(2, &[("a", End::Unfit)]), Some(CONTRADICTIONS_MAX));
@@ -415,7 +415,7 @@ mod tests {
     fn one_orderer_behind_the_only_endpoint_does_not_make_the_follower_of_an_idle_channel_give_up() {
         let mut turns = turns(7);
         for end in [End::Contradicts, End::Silent].repeat(2 * CONTRADICTIONS_MAX) {
-            assert_matches!(turns.on_end(("a", 1), 7, end), Next::Turn(_));
+            assert_matches!(turns.on_end("a", 1, 7, end), Next::Turn(_));
         }
     }
 
@@ -423,11 +423,11 @@ mod tests {
     fn one_source_alone_makes_a_follower_give_up_neither_before_the_join_block_nor_after_it() {
         let (mut before, mut after) = (turns(1), turns(6));
         for _ in 0..3 {
-            assert_matches!(before.on_end(("a", 4), 2, End::Unfit), Next::Turn(_));
-            assert_matches!(after.on_end(("a", 4), 6, End::Contradicts), Next::Turn(_));
+            assert_matches!(before.on_end("a", 4, 2, End::Unfit), Next::Turn(_));
+            assert_matches!(after.on_end("a", 4, 6, End::Contradicts), Next::Turn(_));
         }
-        assert_matches!(before.on_end(("b", 4), 2, End::Unfit), Next::Misled { source, .. } if source == "a");
-        assert_matches!(after.on_end(("b", 4), 6, End::Contradicts), Next::Turn(_));
-        assert_eq!(after.on_end(("a", 4), 6, End::Contradicts), Next::Lost);
+        assert_matches!(before.on_end("b", 4, 2, End::Unfit), Next::Misled { source, .. } if source == "a");
+        assert_matches!(after.on_end("b", 4, 6, End::Contradicts), Next::Turn(_));
+        assert_eq!(after.on_end("a", 4, 6, End::Contradicts), Next::Lost);
     }
 }

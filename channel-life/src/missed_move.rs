@@ -31,17 +31,17 @@ pub const fn compares_chains(verdict: &Verdict) -> bool {
     matches!(verdict.reason(), Some(Reason::NoQuorum | Reason::Forked))
 }
 
-/// Whether the members have another chain than `me`, or `None` if `shown` does not decide that. Each member shows its
-/// block with the number of our newest, or its own newest block if its chain is shorter.
+/// Whether the members have another chain than `me`, or `None` if `evidence` does not decide that. Each member
+/// shows its block with the number of our newest, or its own newest block if its chain is shorter.
 ///
 /// A fork takes at least two differing members, and so many that the rest is no quorum. Fewer may be the ones that were
 /// left behind. Only an agreeing quorum refutes a fork, because fewer may have been left behind with us, and a shorter
 /// chain may end below the fork.
 #[must_use]
-pub fn is_contradicted(chain: &impl Chain, me: ReplicaId, shown: &[(ReplicaId, Tip)], view: &View) -> Option<bool> {
+pub fn is_contradicted(chain: &impl Chain, me: ReplicaId, evidence: &[(ReplicaId, Tip)], view: &View) -> Option<bool> {
     // Ignore answers from this node's own address, which may lead to a forgotten frontend. Ignore block 0 too: another
     // genesis block means a wrong join, and no fork.
-    let others = || shown.iter().filter(|(member, theirs)| *member != me && theirs.number > 0);
+    let others = || evidence.iter().filter(|(member, theirs)| *member != me && theirs.number > 0);
     let differing = others().filter(|(_, theirs)| forks::differing(chain, *theirs).is_some());
     let differing: Voters = differing.map(|(member, _)| *member).collect();
     let tip = chain.tip()?;
@@ -74,7 +74,7 @@ pub struct MoveVerifier {
 /// A config block from another orderer that moves the channel to another group. It counts only once the headers before
 /// it are seen to follow our chain: another channel of the same name may have had the same consenters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Shown {
+pub struct MoveEvidence {
     block: Tip,
     /// Whether the signatures alone prove this block: BlockValidation was too strict for malicious nodes to have signed
     /// it, or a config block before it, by themselves.
@@ -83,7 +83,7 @@ pub struct Shown {
 
 /// The config blocks by which, according to each member that has answered, the channel has moved to another group.
 #[derive(Debug, Default)]
-pub struct Testimony(Vec<(ReplicaId, Tip)>);
+pub struct MoveReports(Vec<(ReplicaId, Tip)>);
 
 impl MoveVerifier {
     /// Starts from `config`, our newest configuration.
@@ -97,7 +97,7 @@ impl MoveVerifier {
     /// # Errors
     ///
     /// No peer would accept the block.
-    pub fn advance(&mut self, number: u64, block: &Block) -> Result<Option<Shown>, String> {
+    pub fn advance(&mut self, number: u64, block: &Block) -> Result<Option<MoveEvidence>, String> {
         let header_hash = block.header.as_ref().ok_or("a block without a header")?.hash();
         BlockVerifier::new(&self.config).verify_block(block, number, None).map_err(|why| why.to_string())?;
         let later = ChannelConfig::from_block(block).map_err(|why| why.to_string())?;
@@ -107,17 +107,17 @@ impl MoveVerifier {
         self.is_proof &= guard::weak_policy(&self.config).is_none();
         let moves = !consenter_set::is_same(&self.config, &later);
         self.config = later;
-        Ok(moves.then_some(Shown { block: Tip { number, header_hash }, is_proof: self.is_proof }))
+        Ok(moves.then_some(MoveEvidence { block: Tip { number, header_hash }, is_proof: self.is_proof }))
     }
 }
 
-impl Testimony {
+impl MoveReports {
     /// Records a move that `member` has shown, and returns whether the move is certain: by its signatures, or because a
     /// correct member is among those that show it. An address without a member may be a frontend's, and does not count.
-    pub fn hear(&mut self, member: Option<ReplicaId>, shown: Shown, view: &View) -> bool {
-        self.0.extend(member.map(|member| (member, shown.block)));
-        let agreeing = self.0.iter().filter(|(_, block)| *block == shown.block);
-        shown.is_proof || view.is_any_correct(agreeing.map(|(member, _)| *member).collect())
+    pub fn hear(&mut self, member: Option<ReplicaId>, evidence: MoveEvidence, view: &View) -> bool {
+        self.0.extend(member.map(|member| (member, evidence.block)));
+        let agreeing = self.0.iter().filter(|(_, block)| *block == evidence.block);
+        evidence.is_proof || view.is_any_correct(agreeing.map(|(member, _)| *member).collect())
     }
 }
 
@@ -178,20 +178,22 @@ mod tests {
 
     #[test]
     fn a_move_that_one_node_could_sign_counts_only_if_a_correct_member_shows_the_same_block() {
-        let shown = |hash, is_proof| Shown { block: Tip { number: 9, header_hash: [hash; 32] }, is_proof };
-        let (mut testimony, view) = (Testimony::default(), View::flat(mod_smart::GroupId([1; 32]), 4).unwrap());
+        let evidence = |hash, is_proof| MoveEvidence { block: Tip { number: 9, header_hash: [hash; 32] }, is_proof };
+        let (mut reports, view) = (MoveReports::default(), View::flat(mod_smart::GroupId([1; 32]), 4).unwrap());
         let said = [(Some(1), 1), (Some(1), 1), (None, 1), (Some(2), 2), (Some(3), 2)];
-        let heard = said.map(|(member, hash)| testimony.hear(member.map(ReplicaId), shown(hash, false), &view));
+        let heard = said.map(|(member, hash)| reports.hear(member.map(ReplicaId), evidence(hash, false), &view));
         assert_eq!(heard, [false, false, false, false, true]);
-        assert!(Testimony::default().hear(None, shown(1, true), &view));
+        assert!(MoveReports::default().hear(None, evidence(1, true), &view));
     }
 
     /// What member 0 of `n` finds with the chain `abc`, if members show these numbers and hashes.
-    fn found(n: usize, shown: &[(u16, u64, u8)]) -> Option<bool> {
+    fn found(n: usize, evidence: &[(u16, u64, u8)]) -> Option<bool> {
         let view = View::flat(mod_smart::GroupId([1; 32]), n).unwrap();
-        let shown: Vec<_> =
-            shown.iter().map(|&(id, number, hash)| (ReplicaId(id), Tip { number, header_hash: [hash; 32] })).collect();
-        is_contradicted(&&b"abc"[..], ReplicaId(0), &shown, &view)
+        let evidence: Vec<_> = evidence
+            .iter()
+            .map(|&(id, number, hash)| (ReplicaId(id), Tip { number, header_hash: [hash; 32] }))
+            .collect();
+        is_contradicted(&&b"abc"[..], ReplicaId(0), &evidence, &view)
     }
 
     #[test]

@@ -74,7 +74,7 @@ pub fn may_be_restored(view: &View, running: Voters, me: ReplicaId) -> bool {
 
 /// What an orderer's answer to a Broadcast shows about who votes in a channel's group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Testimony {
+pub enum VotingReport {
     /// The orderer serves the channel, or runs a release that does not report problems with voting.
     NoComplaint,
     /// The orderer says that it does not vote in the channel's group.
@@ -85,7 +85,7 @@ pub enum Testimony {
     Unclear,
 }
 
-impl Testimony {
+impl VotingReport {
     /// Classifies the text with which an orderer refuses a valid envelope, by the `[label]` at its start.
     #[must_use]
     pub fn of_refusal(text: &str) -> Self {
@@ -102,12 +102,13 @@ impl Testimony {
 /// The journal is also needed if more answers say that too few vote than report no problem. Only there do endpoints of
 /// no known member count.
 #[must_use]
-pub fn needs_journal(view: &View, running: Voters, me: ReplicaId, heard: &[(Option<ReplicaId>, Testimony)]) -> bool {
-    let complains =
-        |member| [Testimony::DoesNotVote, Testimony::TooFewVote].iter().any(|it| heard.contains(&(Some(member), *it)));
-    let count = |wanted: Testimony| heard.iter().filter(|(_, said)| *said == wanted).count();
+pub fn needs_journal(view: &View, running: Voters, me: ReplicaId, heard: &[(Option<ReplicaId>, VotingReport)]) -> bool {
+    let complains = |member| {
+        [VotingReport::DoesNotVote, VotingReport::TooFewVote].iter().any(|it| heard.contains(&(Some(member), *it)))
+    };
+    let count = |wanted: VotingReport| heard.iter().filter(|(_, said)| *said == wanted).count();
     !may_be_restored(view, running.iter().filter(|member| !complains(*member)).collect(), me)
-        || count(Testimony::TooFewVote) > count(Testimony::NoComplaint)
+        || count(VotingReport::TooFewVote) > count(VotingReport::NoComplaint)
 }
 
 /// How many members must start for a new group to begin, even if they are those with the least voting weight.
@@ -178,13 +179,13 @@ mod tests {
 
     #[test]
     fn a_journal_is_needed_if_the_others_say_that_too_few_of_them_vote() {
-        let needs = |n, heard: &[(Option<ReplicaId>, Testimony)]| {
+        let needs = |n, heard: &[(Option<ReplicaId>, VotingReport)]| {
             needs_journal(&view(n), view(n).replicas().collect(), ReplicaId(0), heard)
         };
-        let content = (Some(ReplicaId(1)), Testimony::NoComplaint);
-        let silent = (Some(ReplicaId(2)), Testimony::of_refusal(&Reason::NotVoting.coded("why")));
-        let endpoint = (None, Testimony::of_refusal(&Reason::JournalsLost.coded("why")));
-        let stuck = (Some(ReplicaId(2)), Testimony::of_refusal(&Reason::Standstill.coded("why")));
+        let content = (Some(ReplicaId(1)), VotingReport::NoComplaint);
+        let silent = (Some(ReplicaId(2)), VotingReport::of_refusal(&Reason::NotVoting.coded("why")));
+        let endpoint = (None, VotingReport::of_refusal(&Reason::JournalsLost.coded("why")));
+        let stuck = (Some(ReplicaId(2)), VotingReport::of_refusal(&Reason::Standstill.coded("why")));
         assert_eq!([needs(4, &[content, silent]), needs(4, &[endpoint])], [true; 2]);
         assert_eq!([needs(7, &[content, silent]), needs(4, &[content, endpoint])], [false; 2]);
         assert_eq!([needs(4, &[stuck]), needs(4, &[])], [false; 2]);
@@ -194,8 +195,8 @@ mod tests {
     fn only_the_code_of_a_refusal_is_testimony() {
         let quoting = Reason::Failed.coded(&Reason::TooFewVote.coded(Reason::TooFewVote.cause()));
         let texts = [quoting.as_str(), Reason::NotVoting.cause(), "[of_a_later_release] why", ""];
-        assert_eq!(texts.map(Testimony::of_refusal), [Testimony::Unclear; 4]);
-        assert_eq!(Testimony::of_refusal("[too_few_vote] in other words"), Testimony::TooFewVote);
+        assert_eq!(texts.map(VotingReport::of_refusal), [VotingReport::Unclear; 4]);
+        assert_eq!(VotingReport::of_refusal("[too_few_vote] in other words"), VotingReport::TooFewVote);
     }
 
     #[test]

@@ -59,7 +59,7 @@ const LATE_READERS_WAIT_MAX: Duration = Duration::from_secs(30);
 
 /// Decides repeatedly whether this node serves one channel, from the channel's join to its removal.
 #[derive(Debug)]
-pub struct Judge {
+pub struct ServingMonitor {
     /// Whether the channel was on disk at the node's start, and the node has neither served nor followed it since.
     is_returning: bool,
     has_served: bool,
@@ -85,7 +85,7 @@ pub struct Judge {
     verdict: Verdict,
 }
 
-impl Judge {
+impl ServingMonitor {
     /// Starts tracking a channel that the administrator has just joined.
     #[must_use]
     pub fn joined(now: Duration) -> Self {

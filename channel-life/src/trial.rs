@@ -73,18 +73,20 @@ impl GroupReplies<'_> {
     /// Whether the group has made a decision before, and so many members have lost its journal that it can never decide
     /// again.
     fn is_lost(&self) -> bool {
-        self.view.is_believable(self.members_with(|standing| standing.has_begun)) && self.lacks_journals()
+        self.view.is_believable(self.members_with(|member_state| member_state.has_begun)) && self.lacks_journals()
     }
 
     fn lacks_journals(&self) -> bool {
-        let without_votes = self.members_with(|standing| !standing.votes);
+        let without_votes = self.members_with(|member_state| !member_state.votes);
         !self.view.is_quorum(self.view.replicas().filter(|member| !without_votes.contains(*member)).collect())
     }
 
     /// Whether the members that have replied could readmit one that has lost its journal.
     #[must_use]
     pub fn can_readmit(&self) -> bool {
-        self.view.is_quorum(self.members_with(|standing| standing.has_begun && standing.votes && standing.is_on_call))
+        self.view.is_quorum(
+            self.members_with(|member_state| member_state.has_begun && member_state.votes && member_state.is_on_call),
+        )
     }
 
     /// Checks that a new channel with this genesis configuration may be joined, at a node that knows the group to have
@@ -110,31 +112,31 @@ impl GroupReplies<'_> {
         if votes {
             return !self.lacks_journals();
         }
-        self.view.is_quorum(self.members_with(|standing| standing.votes))
+        self.view.is_quorum(self.members_with(|member_state| member_state.votes))
     }
 
     /// Does no member know of a decision of the group?
     #[must_use]
     pub fn may_be_new(&self) -> bool {
-        self.members_with(|standing| standing.has_begun).is_empty()
+        self.members_with(|member_state| member_state.has_begun).is_empty()
     }
 
     /// Checks that the channel may move to this group, as far as the members' replies show: the group's journals are
     /// not lost, and enough members have the channel.
     pub fn check_move(&self, current: &ChannelConfig, next: &ChannelConfig, now: SystemTime) -> Result<(), Refusal> {
         if self.is_lost() {
-            let lost = names(next, self.members_with(|standing| !standing.votes));
+            let lost = names(next, self.members_with(|member_state| !member_state.votes));
             return Err(Refusal::Stops(format!(
                 "it leads to an ordering group that has worked before and cannot decide any more, because its journals \
                  are lost at {lost}. {}",
                 move_elsewhere(next, now)
             )));
         }
-        let holders = self.members_with(|standing| standing.holds_channel);
+        let holders = self.members_with(|member_state| member_state.holds_channel);
         if can_begin(self.view, founders(current, next), holders) {
             return Ok(());
         }
-        let unjoined = self.members_with(|standing| !standing.holds_channel);
+        let unjoined = self.members_with(|member_state| !member_state.holds_channel);
         let may_hold: Voters = self.view.replicas().filter(|member| !unjoined.contains(*member)).collect();
         let silent: Voters = may_hold.iter().filter(|member| !holders.contains(*member)).collect();
         let mut why = String::from(
@@ -161,12 +163,12 @@ impl GroupReplies<'_> {
             let has_one_key = [&consenter.client_tls_cert, &consenter.server_tls_cert]
                 .iter()
                 .all(|certificate| certificate.spki_der() == consenter.pinned_key());
-            let Reply::MemberState(standing) = reply else { return false };
-            !standing.has_begun
+            let Reply::MemberState(member_state) = reply else { return false };
+            !member_state.has_begun
                 && if founders.contains(member) {
-                    standing.holds_channel
+                    member_state.holds_channel
                 } else {
-                    has_one_key && !standing.holds_channel
+                    has_one_key && !member_state.holds_channel
                 }
         };
         let mut members = self.view.replicas().zip(next.consenters().iter().zip(self.replies));
@@ -182,7 +184,7 @@ impl GroupReplies<'_> {
     }
 
     fn members_with(&self, is_wanted: impl Fn(&MemberState) -> bool) -> Voters {
-        let counts = |reply: &Reply| matches!(reply, Reply::MemberState(standing) if is_wanted(standing));
+        let counts = |reply: &Reply| matches!(reply, Reply::MemberState(member_state) if is_wanted(member_state));
         self.view.replicas().zip(self.replies).filter(|(_, reply)| counts(reply)).map(|(member, _)| member).collect()
     }
 }
@@ -284,13 +286,13 @@ mod tests {
 
     use super::*;
 
-    const NEW: Reply = standing(false, false);
-    const KEEPS: Reply = standing(true, true);
-    const LOST: Reply = standing(true, false);
+    const NEW: Reply = member_state(false, false);
+    const KEEPS: Reply = member_state(true, true);
+    const LOST: Reply = member_state(true, false);
     const NOT_JOINED: Reply =
         Reply::MemberState(MemberState { has_begun: false, votes: false, holds_channel: false, is_on_call: false });
 
-    const fn standing(has_begun: bool, votes: bool) -> Reply {
+    const fn member_state(has_begun: bool, votes: bool) -> Reply {
         Reply::MemberState(MemberState { has_begun, votes, holds_channel: true, is_on_call: true })
     }
 

@@ -227,7 +227,7 @@ mod tests {
     use std::time::SystemTime;
 
     use block_store::ledger::Ledger;
-    use channel_life::recovery::Testimony;
+    use channel_life::recovery::VotingReport;
     use channel_life::serving::{Reason, Verdict};
     use fabric_channel::Bundle;
     use fabric_proto::common::{self, Block, ChannelHeader, Header, Payload};
@@ -279,7 +279,7 @@ mod tests {
         let (_folder, _channels, channel) = joined();
         channel.set_verdict(&Verdict::Waiting(Reason::NotVoting.into()));
         let Refusal { info, .. } = check_ready(&channel, false).unwrap_err();
-        assert_eq!(Testimony::of_refusal(&info), Testimony::DoesNotVote, "{info}");
+        assert_eq!(VotingReport::of_refusal(&info), VotingReport::DoesNotVote, "{info}");
     }
 
     /// Checks that envelopes are refused with `text`, and that the verdict's code is added while the channel is not
@@ -293,8 +293,8 @@ mod tests {
         assert_eq!(refusal(Verdict::Serving), Refusal::new(Status::ServiceUnavailable, text));
         let Refusal { status, info } = refusal(Verdict::Waiting(Reason::TooFewVote.into()));
         assert_eq!(
-            (status, Testimony::of_refusal(&info)),
-            (Status::ServiceUnavailable, Testimony::TooFewVote),
+            (status, VotingReport::of_refusal(&info)),
+            (Status::ServiceUnavailable, VotingReport::TooFewVote),
             "{info}"
         );
         assert!(info.contains(text), "{info}");

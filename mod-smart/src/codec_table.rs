@@ -13,7 +13,7 @@ use crate::limits::{
 };
 use crate::message::{DecidedBatch, Message, ProbeReply, Propose, Status};
 use crate::quorum::REPLICAS_MAX;
-use crate::record::{Decided, Record, Silence, Until};
+use crate::record::{Decided, ReadmissionProgress, Record, Until};
 use crate::request::Request;
 use crate::seal::{Sealed, Signature};
 use crate::synchronization::{Claim, Evidence, SignedStopData, StopData, Sync};
@@ -85,7 +85,7 @@ structs! {
     Manifest { bytes_total, chunks as CHUNK_DIGESTS }
 
     ProbeReply { nonce, is_pristine, is_stranger, delivered, wants }
-    Silence { nonce, until }
+    ReadmissionProgress { nonce, until }
     Until { delivered, regency }
 }
 

@@ -83,8 +83,7 @@ impl View {
     /// # Errors
     /// The size is out of range, `f` is zero, or `heavy` does not name exactly `2f` members.
     pub fn weighted(group: GroupId, f: usize, delta: usize, heavy: Voters) -> Result<Self, ViewError> {
-        let quorum = 2 * f * (f + delta) + f;
-        Self::of_two_weights(group, FaultModel::Byzantine, 3 * f + 1 + delta, (f, delta), heavy, 2 * f, quorum)
+        Self::of_two_weights(group, FaultModel::Byzantine, f, delta, heavy)
     }
 
     /// A crash-only view in which all replicas have equal weight: `f = floor((n-1)/2)`, and a majority is a quorum.
@@ -101,8 +100,7 @@ impl View {
     /// # Errors
     /// The size is out of range, `f` is zero, or `heavy` does not name exactly `f` members.
     pub fn crash_only_weighted(group: GroupId, f: usize, delta: usize, heavy: Voters) -> Result<Self, ViewError> {
-        let quorum = f * (f + delta) + f;
-        Self::of_two_weights(group, FaultModel::Crash, 2 * f + 1 + delta, (f, delta), heavy, f, quorum)
+        Self::of_two_weights(group, FaultModel::Crash, f, delta, heavy)
     }
 
     fn of_equals(group: GroupId, model: FaultModel, n: usize, faults: usize, quorum: usize) -> Result<Self, ViewError> {
@@ -115,12 +113,14 @@ impl View {
     fn of_two_weights(
         group: GroupId,
         model: FaultModel,
-        n: usize,
-        (f, delta): (usize, usize),
+        f: usize,
+        delta: usize,
         heavy: Voters,
-        heavy_expected: usize,
-        quorum: usize,
     ) -> Result<Self, ViewError> {
+        let (n, heavy_expected, quorum) = match model {
+            FaultModel::Byzantine => (3 * f + 1 + delta, 2 * f, 2 * f * (f + delta) + f),
+            FaultModel::Crash => (2 * f + 1 + delta, f, f * (f + delta) + f),
+        };
         if n > REPLICAS_MAX {
             return Err(ViewError::Size(n));
         }

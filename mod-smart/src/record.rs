@@ -41,7 +41,7 @@ pub enum Record {
     /// is truncated only at marks. All records that recovery from this checkpoint needs follow the previous mark.
     Mark(InstanceId),
     /// The disk was lost before this record. The replica is non-voting until it is readmitted.
-    Silent(Silence),
+    Silent(ReadmissionProgress),
     /// The votes lost with the disk can do no more harm: this replica votes again.
     Readmitted,
     /// Crash-only mode: this replica answered the probe, with this nonce, that the named member sent when it started
@@ -52,7 +52,7 @@ pub enum Record {
 
 /// The readmission progress of a replica that lost its disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Silence {
+pub struct ReadmissionProgress {
     /// The nonce of the probe message with which the replica, after losing its disk, asks the others for their
     /// progress.
     pub nonce: u64,

@@ -54,7 +54,9 @@ impl Request {
     /// `write` does not write `body_bytes`.
     pub fn seal_in_frame<const HEAD: usize>(
         head: impl FnOnce(usize) -> [u8; HEAD],
-        (id, body_bytes, write): (RequestId, usize, impl FnOnce(&mut Writer)),
+        id: RequestId,
+        body_bytes: usize,
+        write: impl FnOnce(&mut Writer),
         group: GroupId,
         signer: &dyn Signer,
     ) -> (Bytes, Sealed<Self>) {
@@ -176,7 +178,7 @@ mod tests {
     fn a_request_that_is_sealed_in_its_frame_is_the_same_request() {
         let id = RequestId { client: Client::Replica(ReplicaId(9)), session: SessionId(3), sequence: NO_REQUEST };
         let (group, write) = (GroupId([0; 32]), |writer: &mut Writer| writer.raw(b"body"));
-        let (frame, sealed) = Request::seal_in_frame(|bytes| [7, bytes as u8], (id, 4, write), group, &Unsigned);
+        let (frame, sealed) = Request::seal_in_frame(|bytes| [7, bytes as u8], id, 4, write, group, &Unsigned);
         assert_eq!(sealed, Request { id, body: Bytes::from_static(b"body") }.seal(group, &Unsigned));
         assert_eq!(frame, [&[7, sealed.bytes().len() as u8], &sealed.bytes()[..]].concat());
     }

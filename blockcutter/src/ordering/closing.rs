@@ -5,7 +5,7 @@ use mod_smart::{ReplicaId, Voters};
 
 use super::state::Ordering;
 use crate::closing::{Closing, Closings};
-use crate::opening::Stretch;
+use crate::opening::OrderedRange;
 
 impl Ordering {
     /// The names under which this group has closed a chain, or has votes to do so.
@@ -18,7 +18,9 @@ impl Ordering {
     /// the chain.
     pub(super) fn on_closing_vote(&mut self, replica: ReplicaId, channel: ChannelId, base: u64, closes: bool) {
         let closing = self.closings.0.get(&channel).copied().unwrap_or_default();
-        let Some(Stretch { tip, .. }) = self.stretch(&channel).filter(|_| closing.base == base) else { return };
+        let Some(OrderedRange { tip, .. }) = self.ordered_range(&channel).filter(|_| closing.base == base) else {
+            return;
+        };
         let standing = closing.votes.filter(|(_, at)| *at == tip).map_or(Voters::NONE, |(voters, _)| voters);
         let others = standing.iter().filter(|voter| *voter != replica);
         let voters: Voters = others.chain(closes.then_some(replica)).collect();

@@ -40,7 +40,7 @@ impl Ordering {
 impl Execution<'_> {
     /// Executes a request body. `digests` are those of its ordinary envelopes, in order; missing ones are computed
     /// here. Calls `note` for each ordinary envelope that is ordered, or skipped as a duplicate.
-    pub fn apply(&mut self, (client, body): (Client, &Bytes), mut digests: &[EnvelopeDigest], note: &mut Note<'_>) {
+    pub fn apply(&mut self, client: Client, body: &Bytes, mut digests: &[EnvelopeDigest], note: &mut Note<'_>) {
         let commands = match command::decode(body.clone()) {
             Ok(commands) => commands,
             Err(error) => return self.out.push(Output::Skipped { channel: None, reason: error.into() }),

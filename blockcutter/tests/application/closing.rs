@@ -29,7 +29,7 @@ fn vote(ordering: &mut Ordering, by: Client, base: u64, closes: bool) -> Vec<Out
 
 fn close_by(ordering: &mut Ordering, members: impl IntoIterator<Item = u16>, base: u64) -> bool {
     members.into_iter().for_each(|member| drop(vote(ordering, replica(member), base, true)));
-    ordering.stretch(&bftch()).is_none()
+    ordering.ordered_range(&bftch()).is_none()
 }
 
 #[test]

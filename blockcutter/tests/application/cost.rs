@@ -99,9 +99,8 @@ fn an_update_padded_with_signatures_is_refused_from_a_frontend_and_taken_from_a_
         let envelope = wrap(&ConfigChange::evaluate(current.bundle(), &update, ExpiryCheck::Skip).unwrap());
         command::encode(&[Command::Config { channel: bftch(), sequence: 0, envelope }])
     };
-    let arriving = |ordering: &Ordering, body| {
-        ordering.rules().admit_arriving(&body, FRONTEND, (Verification::Full, &[])).map(drop)
-    };
+    let arriving =
+        |ordering: &Ordering, body| ordering.rules().admit_arriving(&body, FRONTEND, Verification::Full, &[]).map(drop);
     assert_eq!(arriving(&ordering, padded(64)), Ok(()));
     assert!(arriving(&ordering, padded(1024)).unwrap_err().to_string().contains("it has 1024 signatures"));
     assert_eq!(ordering.rules().validate(&padded(1024), FRONTEND, None, Verification::Full), Ok(()));

@@ -53,7 +53,7 @@ fn assert_moves(mut ordering: Ordering, envelope: Bytes) {
     assert_eq!(validate(&ordering, &envelope), Ok(()));
     let sequence = config(&ordering).sequence();
     assert_eq!(blocks(&order_config(&mut ordering, sequence, envelope)).len(), 1);
-    assert!(ordering.stretch(&bftch()).unwrap().is_moved);
+    assert!(ordering.ordered_range(&bftch()).unwrap().is_moved);
 }
 
 #[test]

@@ -65,7 +65,7 @@ fn a_member_that_was_restored_before_the_rise_has_the_state_of_the_others_after_
 #[test]
 fn of_a_channel_that_has_moved_a_tombstone_stays_whether_it_moved_before_the_rise_or_after() {
     let (mut before, _) = moved();
-    let (stretch, last) = (before.stretch(&bftch()), before.configurations()[&bftch()].clone());
+    let (range, last) = (before.ordered_range(&bftch()), before.configurations()[&bftch()].clone());
     raise(&mut before);
     let mut after = opened(&Genesis::free().block());
     raise(&mut after);
@@ -76,7 +76,7 @@ fn of_a_channel_that_has_moved_a_tombstone_stays_whether_it_moved_before_the_ris
 
     let mut ordering = restored(&after);
     assert!(ordering.snapshot().len() < 200 && ordering.channels().len() == 0);
-    assert_eq!(ordering.stretch(&bftch()), stretch);
+    assert_eq!(ordering.ordered_range(&bftch()), range);
     for member in 0..4 {
         assert_eq!(
             skips(&ask_open(&mut ordering, member, &bftch(), &Genesis::free().block())),

@@ -105,7 +105,7 @@ fn blocks_that_are_hashed_after_their_decision_are_those_that_are_hashed_one_by_
     let (mut expected, mut out) = (Vec::new(), Vec::new());
     let mut execution = deferred.execute(InstanceId(1), &mut out);
     for (client, command) in requests {
-        execution.apply((client, &command::encode(std::slice::from_ref(&command))), &[], &mut |_, _| {});
+        execution.apply(client, &command::encode(std::slice::from_ref(&command)), &[], &mut |_, _| {});
         expected.extend(order(&mut serial, client, command));
     }
     let hashes = Vec::from_iter(execution.unhashed().map(fabric_proto::block::data_hash));

@@ -18,7 +18,7 @@ use crate::report::MemberReport;
 
 /// Node 1 of a BFT channel with ten blocks, with a clock.
 struct World {
-    judge: Judge,
+    monitor: ServingMonitor,
     now: Duration,
     config: Arc<ChannelConfig>,
     group: Group,
@@ -49,7 +49,7 @@ impl World {
         };
         let heights = Heights { taken_up: 10, cut: 10, stored: 10, certified: 10 };
         let now = Duration::ZERO;
-        Self { judge: Judge::resumed(now), now, config, group, group_id, heights, change: |_| {} }
+        Self { monitor: ServingMonitor::resumed(now), now, config, group, group_id, heights, change: |_| {} }
     }
 
     fn serving() -> Self {
@@ -85,7 +85,7 @@ impl World {
             self.now += Duration::from_millis(250);
             self.look();
         }
-        shown(self.judge.verdict())
+        shown(self.monitor.verdict())
     }
 
     fn look(&mut self) {
@@ -112,7 +112,7 @@ impl World {
         };
         (self.change)(&mut consenter);
         let evidence = Evidence { height: self.heights.certified, role: Role::Consenter(Box::new(consenter)) };
-        self.judge.judge(self.now, &evidence);
+        self.monitor.judge(self.now, &evidence);
     }
 }
 
@@ -141,7 +141,7 @@ fn members_on_another_branch_do_not_count_and_one_of_them_stops_nothing() {
     assert_eq!(world.after(60), "serving");
     world.has_block_9(3, 2);
     assert_eq!([world.after(0), world.after(15)], ["waiting forked", "stuck forked"]);
-    assert!(world.judge.verdict().to_string().contains("(node 3, node 4)"), "{}", world.judge.verdict());
+    assert!(world.monitor.verdict().to_string().contains("(node 3, node 4)"), "{}", world.monitor.verdict());
     world.leaves(3);
     assert_eq!(world.after(0), "waiting too_few_sign");
 }
@@ -153,7 +153,7 @@ fn orderers_with_other_blocks_explain_a_missing_quorum_and_stop_no_group_that_ha
     assert_eq!(world.after(60), "serving");
     (2..=4).for_each(|id| world.leaves(id));
     assert_eq!([world.after(0), world.after(15)], ["waiting forked", "stuck forked"]);
-    assert!(crate::missed_move::compares_chains(world.judge.verdict()) && world.judge.has_other_chain());
+    assert!(crate::missed_move::compares_chains(world.monitor.verdict()) && world.monitor.has_other_chain());
     world.change = |_| {};
     assert_eq!(world.after(0), "waiting no_quorum");
 }
@@ -166,9 +166,9 @@ fn a_node_that_executes_everything_and_stays_below_the_others_does_not_serve() {
         [world.after(13), world.after(2), world.after(15)],
         ["serving", "waiting fewer_blocks", "stuck fewer_blocks"]
     );
-    let verdict = world.judge.verdict().to_string();
+    let verdict = world.monitor.verdict().to_string();
     assert!(verdict.contains("(10 here, 31 there)") && verdict.contains("--set-aside"), "{verdict}");
-    world.judge = Judge::resumed(world.now);
+    world.monitor = ServingMonitor::resumed(world.now);
     assert_eq!(world.after(0), "waiting fewer_blocks", "a restart hides nothing");
     world.heights = Heights { cut: 31, stored: 31, certified: 31, ..world.heights };
     assert_eq!(world.after(0), "serving");
@@ -256,7 +256,7 @@ fn a_node_that_repeats_state_transfers_does_not_serve_between_them_and_says_why(
         world.group.repeats_transfers = true;
         cause(&mut world);
         assert_eq!(world.after(60), expected);
-        let verdict = world.judge.verdict().to_string();
+        let verdict = world.monitor.verdict().to_string();
         assert!(verdict.contains("one state transfer after another") && verdict.contains("interval"), "{verdict}");
         world.group.repeats_transfers = false;
         assert_eq!(world.after(0), if expected == "waiting behind" { "serving" } else { expected });
@@ -296,10 +296,10 @@ fn a_node_may_stop_only_while_the_others_do_enough_work() {
     ];
     for fault in faults {
         let mut world = World::serving();
-        assert_eq!(world.judge.need(), None);
+        assert_eq!(world.monitor.need(), None);
         fault(&mut world);
         assert_eq!(world.after(15), "serving");
-        assert_eq!(world.judge.need(), Some(&Need::Without("node 3".to_owned())));
+        assert_eq!(world.monitor.need(), Some(&Need::Without("node 3".to_owned())));
     }
 }
 
@@ -312,10 +312,10 @@ fn a_member_that_returns_counts_for_a_stop_only_when_it_has_caught_up() {
     world.group.members[2].presence = before;
     world.says(3, |it| it.delivered = InstanceId(5));
     world.after(0);
-    assert!(world.judge.need().is_some());
+    assert!(world.monitor.need().is_some());
     world.says(3, |it| it.delivered = InstanceId(20));
     world.after(0);
-    assert_eq!(world.judge.need(), None);
+    assert_eq!(world.monitor.need(), None);
 }
 
 #[test]
@@ -323,7 +323,7 @@ fn a_node_that_does_not_serve_promises_nothing_about_its_stop() {
     let mut world = World::serving();
     world.group.has_pending = true;
     assert_eq!(world.after(15), "waiting standstill");
-    assert_eq!(world.judge.need(), Some(&Need::Unknown));
+    assert_eq!(world.monitor.need(), Some(&Need::Unknown));
 }
 
 #[test]
@@ -348,7 +348,7 @@ fn a_cause_that_can_be_computed_ends_the_service_at_once_and_names_the_members()
         assert_eq!(world.after(20), "serving");
         cause(&mut world);
         assert_eq!(world.after(0), expected);
-        assert!(world.judge.verdict().to_string().contains("node 3, node 4"), "{}", world.judge.verdict());
+        assert!(world.monitor.verdict().to_string().contains("node 3, node 4"), "{}", world.monitor.verdict());
     }
 }
 
@@ -357,10 +357,10 @@ fn a_linked_node_serves_only_while_its_frontend_has_sessions_for_an_acknowledgem
     let mut world = World::serving();
     world.group.sessions = Some([ReplicaId(0)].into_iter().collect());
     assert_eq!(world.after(0), "waiting cut_off");
-    let verdict = world.judge.verdict().to_string();
+    let verdict = world.monitor.verdict().to_string();
     assert!(verdict.contains("no session with node 2, node 3, node 4"), "{verdict}");
     assert_eq!(world.after(2), "waiting cut_off");
-    assert!(!world.judge.warns_frontends());
+    assert!(!world.monitor.warns_frontends());
     world.group.sessions = Some([ReplicaId(0), ReplicaId(2)].into_iter().collect());
     assert_eq!(world.after(0), "serving");
 }
@@ -371,8 +371,8 @@ fn a_node_whose_own_requests_are_ignored_does_not_serve_and_sends_no_reader_or_f
     world.change = |it| it.is_blocked = true;
     assert_eq!(world.after(0), "waiting blocked");
     assert_eq!(world.after(30), "waiting blocked");
-    assert!(world.judge.verdict().takes_probes() && !world.judge.warns_frontends());
-    assert_eq!(world.judge.keeps_readers_waiting_for(Duration::MAX), None);
+    assert!(world.monitor.verdict().takes_probes() && !world.monitor.warns_frontends());
+    assert_eq!(world.monitor.keeps_readers_waiting_for(Duration::MAX), None);
     world.change = |_| {};
     assert_eq!(world.after(0), "serving");
 }
@@ -384,7 +384,7 @@ fn a_channel_that_is_not_open_names_those_who_are_away_or_have_not_joined_it() {
     world.says(3, |it| it.channels.clear());
     world.leaves(4);
     assert_eq!(world.after(1), "waiting not_open");
-    assert!(world.judge.verdict().to_string().contains("this chain: node 3, node 4)"), "{}", world.judge.verdict());
+    assert!(world.monitor.verdict().to_string().contains("this chain: node 3, node 4)"), "{}", world.monitor.verdict());
 }
 
 #[test]
@@ -394,7 +394,7 @@ fn a_group_that_has_not_begun_names_only_those_for_whom_it_waits() {
     (1..=3).for_each(|id| world.says(id, |it| it.votes = false));
     world.leaves(4);
     assert_eq!(world.after(1), "waiting too_few_vote");
-    assert!(world.judge.verdict().to_string().contains("have joined (node 4)"), "{}", world.judge.verdict());
+    assert!(world.monitor.verdict().to_string().contains("have joined (node 4)"), "{}", world.monitor.verdict());
 }
 
 #[test]
@@ -435,7 +435,7 @@ fn a_restored_node_is_returning_until_it_has_caught_up_and_votes() {
     let mut world = World::starting();
     world.says(1, |it| (it.votes, it.delivered) = (false, InstanceId(0)));
     (world.group.delivered, world.group.executed, world.heights.cut) = (InstanceId(0), InstanceId(0), 0);
-    let step = |world: &mut World| (world.after(30), world.judge.is_returning(world.now));
+    let step = |world: &mut World| (world.after(30), world.monitor.is_returning(world.now));
     assert_eq!(step(&mut world), ("waiting not_voting".to_owned(), true));
     world.says(1, |it| it.votes = true);
     assert_eq!(step(&mut world), ("waiting behind".to_owned(), true));
@@ -466,7 +466,7 @@ fn a_channel_that_cannot_come_back_is_stuck_and_not_waited_for() {
     (forgotten.heights.cut, forgotten.heights.taken_up) = (3, 0);
     for (mut world, reason) in [(rejoined, "blocks_unavailable"), (forgotten, "ledger_ahead")] {
         assert_eq!([world.after(0), world.after(15)], [format!("waiting {reason}"), format!("stuck {reason}")]);
-        assert!(!world.judge.is_returning(world.now) && world.judge.warns_frontends());
+        assert!(!world.monitor.is_returning(world.now) && world.monitor.warns_frontends());
     }
 }
 
@@ -496,7 +496,7 @@ fn a_move_names_the_members_that_it_waits_for() {
     let mut world = World::serving();
     world.change = |it| it.has_moved = true;
     world.heights = Heights { cut: 11, stored: 11, ..world.heights };
-    let said = |world: &mut World| format!("{}: {}", world.after(1), world.judge.verdict());
+    let said = |world: &mut World| format!("{}: {}", world.after(1), world.monitor.verdict());
     assert_eq!(said(&mut world), "moving: it is moving to another ordering group. Wait");
     world.leaves(4);
     let text = said(&mut world);
@@ -504,7 +504,7 @@ fn a_move_names_the_members_that_it_waits_for() {
     world.leaves(3);
     let text = said(&mut world);
     assert!(text.starts_with("moving: ") && text.contains("node 3, node 4). Start the missing nodes"), "{text}");
-    assert_eq!(world.judge.verdict().reason(), Some(Reason::Moving));
+    assert_eq!(world.monitor.verdict().reason(), Some(Reason::Moving));
 }
 
 #[test]
@@ -512,16 +512,16 @@ fn a_full_disk_leaves_updates_and_readers_alone() {
     let mut world = World::serving();
     world.change = |it| it.space_fault = Some("full".to_owned());
     assert_eq!(world.after(10), "stuck no_space");
-    let verdict = world.judge.verdict();
+    let verdict = world.monitor.verdict();
     assert!(verdict.takes_updates() && !verdict.takes_envelopes());
-    assert_eq!(world.judge.keeps_readers_waiting_for(world.now), None);
+    assert_eq!(world.monitor.keeps_readers_waiting_for(world.now), None);
 }
 
 #[test]
 fn a_follower_is_well_only_with_all_that_its_sources_had_and_without_a_seat() {
     let verdict = |follower: Follower| {
         shown(
-            Judge::resumed(Duration::ZERO)
+            ServingMonitor::resumed(Duration::ZERO)
                 .judge(Duration::ZERO, &Evidence { height: 10, role: Role::Follower(follower) }),
         )
     };
@@ -557,7 +557,8 @@ fn a_follower_is_well_only_with_all_that_its_sources_had_and_without_a_seat() {
 #[test]
 fn a_follower_that_no_orderer_answers_is_told_that_it_may_have_been_removed() {
     let role = Role::Follower(Follower { sources: Sources::Silent, ..Follower::default() });
-    let said = Judge::resumed(Duration::ZERO).judge(Duration::ZERO, &Evidence { height: 10, role }).to_string();
+    let said =
+        ServingMonitor::resumed(Duration::ZERO).judge(Duration::ZERO, &Evidence { height: 10, role }).to_string();
     assert!(said.contains("organisation was removed from the channel"), "{said}");
 }
 
@@ -565,11 +566,11 @@ fn a_follower_that_no_orderer_answers_is_told_that_it_may_have_been_removed() {
 fn a_follower_that_gains_blocks_more_slowly_than_its_sources_is_behind() {
     // The follower asks its sources twice a minute, and they gain a hundred blocks a second.
     let seconds_behind = |height_at: fn(u64) -> u64| {
-        let mut judge = Judge::resumed(Duration::ZERO);
+        let mut monitor = ServingMonitor::resumed(Duration::ZERO);
         let is_behind = |second: &u64| {
             let follower = Follower { sources: Sources::Have(second / 30 * 3000), ..Follower::default() };
             let evidence = Evidence { height: 1 + height_at(*second), role: Role::Follower(follower) };
-            shown(judge.judge(Duration::from_secs(*second), &evidence)) == "waiting pulling"
+            shown(monitor.judge(Duration::from_secs(*second), &evidence)) == "waiting pulling"
         };
         (0..120).filter(is_behind).collect::<Vec<_>>()
     };
@@ -579,10 +580,10 @@ fn a_follower_that_gains_blocks_more_slowly_than_its_sources_is_behind() {
 
 #[test]
 fn a_follower_of_an_idle_channel_gets_the_usual_time_for_a_new_block() {
-    let mut judge = Judge::resumed(Duration::ZERO);
+    let mut monitor = ServingMonitor::resumed(Duration::ZERO);
     let first_behind = (0..200).find(|second| {
         let follower = Follower { sources: Sources::Have(if *second < 100 { 9 } else { 10 }), ..Follower::default() };
-        !judge.judge(Duration::from_secs(*second), &Evidence { height: 10, role: Role::Follower(follower) }).is_well()
+        !monitor.judge(Duration::from_secs(*second), &Evidence { height: 10, role: Role::Follower(follower) }).is_well()
     });
     assert_eq!(first_behind, Some(115));
 }
@@ -590,19 +591,19 @@ fn a_follower_of_an_idle_channel_gets_the_usual_time_for_a_new_block() {
 #[test]
 fn a_follower_may_stop_unless_it_is_a_consenter_by_a_block_that_it_lacks() {
     for (votes, need) in [(false, None), (true, Some(&Need::Unknown))] {
-        let (mut judge, role) =
-            (Judge::joined(Duration::ZERO), Role::Follower(Follower { votes, ..Follower::default() }));
-        judge.judge(Duration::ZERO, &Evidence { height: 1, role });
-        assert_eq!(judge.need(), need);
+        let (mut monitor, role) =
+            (ServingMonitor::joined(Duration::ZERO), Role::Follower(Follower { votes, ..Follower::default() }));
+        monitor.judge(Duration::ZERO, &Evidence { height: 1, role });
+        assert_eq!(monitor.need(), need);
     }
 }
 
 #[test]
 fn onboarding_is_stuck_after_a_minute_without_a_block_and_goes_on_with_the_next() {
-    let mut judge = Judge::joined(Duration::ZERO);
+    let mut monitor = ServingMonitor::joined(Duration::ZERO);
     let mut at = |seconds, height| {
         let role = Role::Follower(Follower { is_onboarding: true, sources: Sources::Silent, ..Follower::default() });
-        shown(judge.judge(Duration::from_secs(seconds), &Evidence { height, role }))
+        shown(monitor.judge(Duration::from_secs(seconds), &Evidence { height, role }))
     };
     assert_eq!([at(0, 0), at(50, 1), at(109, 1)], ["waiting onboarding"; 3]);
     assert_eq!([at(110, 1), at(111, 2)], ["stuck onboarding", "waiting onboarding"]);
@@ -610,10 +611,10 @@ fn onboarding_is_stuck_after_a_minute_without_a_block_and_goes_on_with_the_next(
 
 #[test]
 fn a_follower_that_gets_none_of_the_blocks_of_its_sources_is_stuck_after_a_minute() {
-    let mut judge = Judge::resumed(Duration::ZERO);
+    let mut monitor = ServingMonitor::resumed(Duration::ZERO);
     let mut at = |seconds, height| {
         let role = Role::Follower(Follower { sources: Sources::Have(20), ..Follower::default() });
-        let verdict = judge.judge(Duration::from_secs(seconds), &Evidence { height, role });
+        let verdict = monitor.judge(Duration::from_secs(seconds), &Evidence { height, role });
         (shown(verdict), verdict.remedy() == Some("Wait"))
     };
     let (waiting, stuck) = (("waiting pulling".to_owned(), true), ("stuck pulling".to_owned(), false));
@@ -626,7 +627,7 @@ fn a_follower_that_lacks_blocks_says_why_its_last_attempt_gave_none() {
     let said = |newest| {
         let pull_fault = Some("FORBIDDEN".to_owned());
         let role = Role::Follower(Follower { sources: Sources::Have(newest), pull_fault, ..Follower::default() });
-        Judge::resumed(Duration::ZERO).judge(Duration::ZERO, &Evidence { height: 10, role }).to_string()
+        ServingMonitor::resumed(Duration::ZERO).judge(Duration::ZERO, &Evidence { height: 10, role }).to_string()
     };
     assert_eq!([said(9), said(10)], ["following", "this follower has not caught up yet; FORBIDDEN. Wait"]);
 }
@@ -636,7 +637,7 @@ fn a_consenter_that_cannot_write_is_stuck_until_it_can_and_a_full_disk_keeps_its
     let mut world = World::serving();
     world.change = |it| it.write_fault = Some("cannot write".to_owned());
     assert_eq!(world.after(0), "stuck storage");
-    assert_eq!(world.judge.verdict().cause(), Some("cannot write"));
+    assert_eq!(world.monitor.verdict().cause(), Some("cannot write"));
     world.change = |it| (it.write_fault, it.space_fault) = (Some("cannot write".to_owned()), Some("full".to_owned()));
     assert_eq!(world.after(0), "stuck no_space");
     world.change = |_| {};
@@ -648,8 +649,8 @@ fn a_follower_that_cannot_write_is_stuck_whatever_its_sources_have_said() {
     for (is_member, sources) in [(false, Sources::Have(9)), (false, Sources::Silent), (true, Sources::Have(20))] {
         let write_fault = Some("cannot write".to_owned());
         let role = Role::Follower(Follower { is_member, sources, write_fault, ..Follower::default() });
-        let mut judge = Judge::resumed(Duration::ZERO);
-        assert_eq!(shown(judge.judge(Duration::ZERO, &Evidence { height: 10, role })), "stuck storage");
+        let mut monitor = ServingMonitor::resumed(Duration::ZERO);
+        assert_eq!(shown(monitor.judge(Duration::ZERO, &Evidence { height: 10, role })), "stuck storage");
     }
 }
 

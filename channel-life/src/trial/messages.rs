@@ -156,10 +156,10 @@ mod tests {
             Inquiry { group: GroupId([1; 32]), members: GroupId([2; 32]), channel: ChannelId::new("c").unwrap() };
         assert_eq!(inquiry.encode(), [&[1; 32][..], &[2; 32], b"\0\0\0\x01c"].concat());
         assert_eq!(Inquiry::decode(longer(&inquiry.encode())), Some(inquiry));
-        let standing = MemberState { has_begun: true, votes: false, holds_channel: true, is_on_call: false };
+        let member_state = MemberState { has_begun: true, votes: false, holds_channel: true, is_on_call: false };
         assert_eq!(
-            (&standing.encode()[..], MemberState::decode(longer(b"\x01\0\x01\0"))),
-            (&b"\x01\0\x01\0"[..], Ok(standing))
+            (&member_state.encode()[..], MemberState::decode(longer(b"\x01\0\x01\0"))),
+            (&b"\x01\0\x01\0"[..], Ok(member_state))
         );
         let proposal = Proposal { may_be_new: true, sequence: 7, envelope: Bytes::from_static(b"e") };
         assert_eq!(proposal.encode(), b"\x01\0\0\0\0\0\0\0\x07\0\0\0\x01e"[..]);

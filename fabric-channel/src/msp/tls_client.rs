@@ -14,7 +14,8 @@ use crate::x509::certificate::Certificate;
 /// [`crate::limits::CLIENT_INTERMEDIATE_CHECKS_MAX`].
 pub fn check_tls_client(
     roots: &[Certificate],
-    (certificate, intermediates): (&Certificate, Vec<Certificate>),
+    certificate: &Certificate,
+    intermediates: Vec<Certificate>,
     now_unix_s: i64,
 ) -> Result<(), ChainError> {
     CaTree::new(roots.to_vec(), intermediates).check_tls_client(certificate, now_unix_s)

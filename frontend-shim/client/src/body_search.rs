@@ -16,7 +16,7 @@ use crate::limits::{BODY_AFTER_MAX, BODY_AFTER_MIN, SILENT_SOURCE_SKIPPED};
 
 /// How long the nodes take to send a block body, and which nodes are skipped because they failed to send one.
 #[derive(Debug)]
-pub struct Silence {
+pub struct SourceTimings {
     skipped_until: Vec<Option<Instant>>,
     /// For each node, how long the block bodies that it sent unasked took, as a slowly decaying maximum. `None` for a
     /// node that has not sent one yet.
@@ -25,7 +25,7 @@ pub struct Silence {
     timeout: Duration,
 }
 
-impl Silence {
+impl SourceTimings {
     /// The state for a group of `nodes` nodes, none of which is skipped yet.
     #[must_use]
     pub fn new(nodes: usize) -> Self {
@@ -79,8 +79,8 @@ pub struct BodySearch {
 /// Starts the search for a block's body by waiting for `source`, the node whose turn it is to send the body unasked. A
 /// node that has lately failed to send one is not waited for.
 #[must_use]
-pub fn search(source: ReplicaId, silence: &Silence, now: Instant) -> BodySearch {
-    let (is_awaited, timeout) = (!silence.is_skipped(source, now), silence.timeout);
+pub fn search(source: ReplicaId, timings: &SourceTimings, now: Instant) -> BodySearch {
+    let (is_awaited, timeout) = (!timings.is_skipped(source, now), timings.timeout);
     let deadline = if is_awaited { now + timeout.min(SILENT_AFTER) } else { now };
     let held_until = now + TIMEOUT_MAX.min(timeout * HELD_TIMEOUTS_MAX);
     BodySearch {
@@ -107,7 +107,7 @@ impl BodySearch {
     pub fn go_on(
         &mut self,
         holders: Voters,
-        silence: &mut Silence,
+        timings: &mut SourceTimings,
         now: Instant,
         mut ask: impl FnMut(ReplicaId) -> bool,
     ) -> Option<ReplicaId> {
@@ -116,9 +116,9 @@ impl BodySearch {
         }
         let late = self.overdue(now);
         if let Some(late) = late {
-            silence.skip(late, now);
+            timings.skip(late, now);
         }
-        match self.next_sources(holders, silence, now).into_iter().find(|source| ask(*source)) {
+        match self.next_sources(holders, timings, now).into_iter().find(|source| ask(*source)) {
             Some(source) => self.on_asked(source, now),
             None => self.on_nobody(now),
         }
@@ -127,18 +127,18 @@ impl BodySearch {
 
     /// Ends the search, because the body has come from the node `from`. Returns the node that should have sent the body
     /// unasked, if it was excused at its deadline as busy and has sent no body after all.
-    pub fn end(&self, from: ReplicaId, silence: &mut Silence, now: Instant) -> Option<ReplicaId> {
+    pub fn end(&self, from: ReplicaId, timings: &mut SourceTimings, now: Instant) -> Option<ReplicaId> {
         // Only a body that came unasked measures the link. Any other wait includes a timeout, so measuring it would
         // make the timeout grow by itself.
         if from == self.source && !self.asked.contains(from) {
             // Stop skipping the node, unless its body was here before the search began. Such a body proves little: the
             // frontend may have dropped the node's bodies before and after it.
-            silence.skipped_until[from.index()].take_if(|_| now > self.began);
-            silence.note_wait(from, now.saturating_duration_since(self.began));
+            timings.skipped_until[from.index()].take_if(|_| now > self.began);
+            timings.note_wait(from, now.saturating_duration_since(self.began));
         }
-        let is_late = from != self.source && self.is_source_due && !silence.is_skipped(self.source, now);
+        let is_late = from != self.source && self.is_source_due && !timings.is_skipped(self.source, now);
         if is_late {
-            silence.skip(self.source, now);
+            timings.skip(self.source, now);
         }
         is_late.then_some(self.source)
     }
@@ -186,11 +186,11 @@ impl BodySearch {
 
     /// The nodes to ask next for the block's body, best first: those that have signed the block, in rotation after the
     /// one last waited for. Nodes that lately failed to send a body come last.
-    fn next_sources(&self, holders: Voters, silence: &Silence, now: Instant) -> Vec<ReplicaId> {
+    fn next_sources(&self, holders: Voters, timings: &SourceTimings, now: Instant) -> Vec<ReplicaId> {
         let mut sources: Vec<_> = holders.iter().collect();
         let after = sources.iter().position(|replica| *replica > self.turn).unwrap_or(0);
         sources.rotate_left(after);
-        sources.sort_by_key(|replica| silence.is_skipped(*replica, now));
+        sources.sort_by_key(|replica| timings.is_skipped(*replica, now));
         sources
     }
 
@@ -233,14 +233,14 @@ mod tests {
 
     #[test]
     fn a_source_is_waited_for_and_then_the_others_go_around() {
-        let (now, mut silence) = (Instant::now(), Silence::new(4));
-        let mut search = search(ReplicaId(2), &silence, now);
+        let (now, mut timings) = (Instant::now(), SourceTimings::new(4));
+        let mut search = search(ReplicaId(2), &timings, now);
         assert_eq!((search.overdue(now), search.deadline()), (None, now + BODY_AFTER_MIN));
         let late = now + BODY_AFTER_MIN;
         assert_eq!((search.overdue(late), search.overdue(late)), (Some(ReplicaId(2)), None), "blamed once");
-        silence.skip(ReplicaId(2), now);
-        assert_eq!(search.next_sources(voters(&[0, 1, 2, 3]), &silence, now), [3, 0, 1, 2].map(ReplicaId));
-        assert_eq!(search.next_sources(voters(&[0, 1]), &silence, now), [0, 1].map(ReplicaId));
+        timings.skip(ReplicaId(2), now);
+        assert_eq!(search.next_sources(voters(&[0, 1, 2, 3]), &timings, now), [3, 0, 1, 2].map(ReplicaId));
+        assert_eq!(search.next_sources(voters(&[0, 1]), &timings, now), [0, 1].map(ReplicaId));
         search.on_asked(ReplicaId(3), now);
         assert_eq!(search.deadline(), now + BODY_AFTER_MIN);
         search.on_asked(ReplicaId(0), now);
@@ -252,45 +252,45 @@ mod tests {
     }
 
     /// Runs a search whose body arrives from `source` after `time`.
-    fn wait(silence: &mut Silence, source: u16, time: Duration) {
+    fn wait(timings: &mut SourceTimings, source: u16, time: Duration) {
         let now = Instant::now();
-        search(ReplicaId(source), silence, now).end(ReplicaId(source), silence, now + time);
+        search(ReplicaId(source), timings, now).end(ReplicaId(source), timings, now + time);
     }
 
     #[test]
     fn a_fast_link_gets_its_short_timeout_back_although_one_node_is_as_slow_as_it_may_be() {
         // In a weighted group only two of these take turns.
         for turns in [2, 4] {
-            let mut silence = Silence::new(4);
-            (0..turns).for_each(|node| wait(&mut silence, node, Duration::from_secs(5)));
-            assert_eq!(silence.timeout, Duration::from_secs(15));
+            let mut timings = SourceTimings::new(4);
+            (0..turns).for_each(|node| wait(&mut timings, node, Duration::from_secs(5)));
+            assert_eq!(timings.timeout, Duration::from_secs(15));
             for node in (0..turns).cycle().take(200) {
-                let time = if node == 1 { silence.timeout * 9 / 10 } else { Duration::ZERO };
-                wait(&mut silence, node, time);
+                let time = if node == 1 { timings.timeout * 9 / 10 } else { Duration::ZERO };
+                wait(&mut timings, node, time);
             }
-            assert_eq!(silence.timeout, BODY_AFTER_MIN);
+            assert_eq!(timings.timeout, BODY_AFTER_MIN);
         }
     }
 
     /// Runs a search while all nodes are busy and those in `pushed` have pushed the block. The body comes from the last
     /// of `requests` nodes asked. Returns how long the search took, and which nodes were late.
     fn ask_busy_nodes(
-        silence: &mut Silence,
+        timings: &mut SourceTimings,
         now: &mut Instant,
         source: u16,
         pushed: Voters,
         requests: usize,
     ) -> (Duration, Vec<ReplicaId>) {
         let (view, began) = (View::flat(GroupId([0; 32]), 4).unwrap(), *now);
-        let (mut search, mut asked, mut late) = (search(ReplicaId(source), silence, began), Vec::new(), Vec::new());
+        let (mut search, mut asked, mut late) = (search(ReplicaId(source), timings, began), Vec::new(), Vec::new());
         loop {
             search.on_traffic(&view, pushed, *now, || voters(&[0, 1, 2, 3]));
-            late.extend(search.go_on(pushed, silence, *now, |node| {
+            late.extend(search.go_on(pushed, timings, *now, |node| {
                 asked.push(node);
                 true
             }));
             if asked.len() == requests {
-                late.extend(search.end(asked[requests - 1], silence, *now));
+                late.extend(search.end(asked[requests - 1], timings, *now));
                 return (*now - began, late);
             }
             *now = search.deadline();
@@ -300,23 +300,23 @@ mod tests {
     /// A frontend that catches up drops the bodies that it has no room for.
     #[test]
     fn bodies_that_were_dropped_cost_one_short_pause_for_each_node() {
-        let (mut silence, mut now) = (Silence::new(4), Instant::now());
-        (0..4).for_each(|node| wait(&mut silence, node, Duration::from_secs(1)));
+        let (mut timings, mut now) = (SourceTimings::new(4), Instant::now());
+        (0..4).for_each(|node| wait(&mut timings, node, Duration::from_secs(1)));
         let dropped_and_kept = |number: u16| {
-            let (pause, _) = ask_busy_nodes(&mut silence, &mut now, number % 4, voters(&[0, 1, 2, 3]), 1);
-            wait(&mut silence, number % 4, Duration::ZERO);
+            let (pause, _) = ask_busy_nodes(&mut timings, &mut now, number % 4, voters(&[0, 1, 2, 3]), 1);
+            wait(&mut timings, number % 4, Duration::ZERO);
             pause
         };
         assert_eq!((0..40).map(dropped_and_kept).sum::<Duration>(), 4 * BODY_AFTER_MIN);
-        assert!(silence.timeout < Duration::from_secs(1));
+        assert!(timings.timeout < Duration::from_secs(1));
     }
 
     #[test]
     fn a_node_that_is_busy_with_other_channels_is_waited_for_once() {
         for (requests, pause) in [(1, BODY_AFTER_MIN), (2, BODY_AFTER_MIN * HELD_TIMEOUTS_MAX)] {
-            let (mut silence, mut now, others) = (Silence::new(4), Instant::now(), voters(&[1, 2, 3]));
-            assert_eq!(ask_busy_nodes(&mut silence, &mut now, 0, others, requests), (pause, vec![ReplicaId(0)]));
-            let next_turn = ask_busy_nodes(&mut silence, &mut now, 0, others, requests);
+            let (mut timings, mut now, others) = (SourceTimings::new(4), Instant::now(), voters(&[1, 2, 3]));
+            assert_eq!(ask_busy_nodes(&mut timings, &mut now, 0, others, requests), (pause, vec![ReplicaId(0)]));
+            let next_turn = ask_busy_nodes(&mut timings, &mut now, 0, others, requests);
             assert_eq!(next_turn, (BODY_AFTER_MIN * (requests as u32 - 1), vec![]));
         }
     }
@@ -325,13 +325,13 @@ mod tests {
     fn only_a_source_that_sends_gets_the_timeout_of_a_slow_link() {
         let (view, began, others) = (View::flat(GroupId([0; 32]), 4).unwrap(), Instant::now(), voters(&[1, 2, 3]));
         for (busy, pause) in [(Voters::NONE, SILENT_AFTER), (voters(&[0]), Duration::from_secs(30))] {
-            let mut silence = Silence::new(4);
-            (0..4).for_each(|node| wait(&mut silence, node, Duration::from_secs(10)));
-            let (mut search, mut now) = (search(ReplicaId(0), &silence, began), began);
+            let mut timings = SourceTimings::new(4);
+            (0..4).for_each(|node| wait(&mut timings, node, Duration::from_secs(10)));
+            let (mut search, mut now) = (search(ReplicaId(0), &timings, began), began);
             while search.asked == Voters::NONE {
                 now = search.deadline();
                 search.on_traffic(&view, others, now, || busy);
-                search.go_on(others, &mut silence, now, |_| true);
+                search.go_on(others, &mut timings, now, |_| true);
             }
             assert_eq!(now - began, pause);
         }
@@ -339,15 +339,15 @@ mod tests {
 
     #[test]
     fn a_silent_source_is_skipped_for_a_while() {
-        let (now, mut silence) = (Instant::now(), Silence::new(4));
-        silence.skip(ReplicaId(1), now);
-        let mut skipping = search(ReplicaId(1), &silence, now);
+        let (now, mut timings) = (Instant::now(), SourceTimings::new(4));
+        timings.skip(ReplicaId(1), now);
+        let mut skipping = search(ReplicaId(1), &timings, now);
         assert_eq!(
             (skipping.deadline(), skipping.overdue(now)),
             (now, None),
             "no pause for it and it is not reported again"
         );
         let later = now + SILENT_SOURCE_SKIPPED;
-        assert_eq!(search(ReplicaId(1), &silence, later).deadline(), later + BODY_AFTER_MIN, "forgiven");
+        assert_eq!(search(ReplicaId(1), &timings, later).deadline(), later + BODY_AFTER_MIN, "forgiven");
     }
 }

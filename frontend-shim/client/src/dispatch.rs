@@ -197,7 +197,7 @@ impl<E: Envelope> Dispatcher<E> {
 
     /// Records the last instance that this frontend's node has delivered, and the highest that enough other nodes have
     /// delivered to give a Fabric gateway its quorum of answers.
-    pub fn on_progress(&mut self, (ours, theirs): (InstanceId, InstanceId), now: Instant) {
+    pub fn on_progress(&mut self, ours: InstanceId, theirs: InstanceId, now: Instant) {
         self.lag.on_progress(ours, theirs, now);
     }
 
@@ -218,7 +218,8 @@ impl<E: Envelope> Dispatcher<E> {
     pub fn on_client(
         &mut self,
         envelope: E,
-        (digest, source): (EnvelopeDigest, Source),
+        digest: EnvelopeDigest,
+        source: Source,
         now: Instant,
         outlet: &mut impl Outlet<E>,
     ) {
@@ -271,7 +272,8 @@ impl<E: Envelope> Dispatcher<E> {
     pub fn on_forwarded(
         &mut self,
         envelope: E,
-        (digest, member): (EnvelopeDigest, ReplicaId),
+        digest: EnvelopeDigest,
+        member: ReplicaId,
         now: Instant,
         outlet: &mut impl Outlet<E>,
     ) {
@@ -289,7 +291,7 @@ impl<E: Envelope> Dispatcher<E> {
     }
 
     /// Handles the leader's report that it already had an envelope which this frontend forwarded.
-    pub fn on_copy_reported(&mut self, (digest, member): (EnvelopeDigest, ReplicaId), now: Instant) {
+    pub fn on_copy_reported(&mut self, digest: EnvelopeDigest, member: ReplicaId, now: Instant) {
         if self.is_led_by(member)
             && let Some(waiting) = self.waiting.get(&digest).filter(|it| it.reason == Reason::Forwarded)
         {
@@ -301,7 +303,8 @@ impl<E: Envelope> Dispatcher<E> {
     /// only their digests.
     pub fn on_announced(
         &mut self,
-        (digests, member): (&[EnvelopeDigest], ReplicaId),
+        digests: &[EnvelopeDigest],
+        member: ReplicaId,
         now: Instant,
         outlet: &mut impl Outlet<E>,
     ) {
@@ -331,7 +334,9 @@ impl<E: Envelope> Dispatcher<E> {
     /// the digests of its envelopes, or empty if the request is this frontend's own.
     pub fn on_request(
         &mut self,
-        (request, channel, amount): (Digest, &ChannelId, Amount),
+        request: Digest,
+        channel: &ChannelId,
+        amount: Amount,
         digests: &[EnvelopeDigest],
         now: Instant,
         outlet: &mut impl Outlet<E>,
@@ -364,7 +369,8 @@ impl<E: Envelope> Dispatcher<E> {
     /// decision touched; a closed channel has no open block.
     pub fn on_decision(
         &mut self,
-        (requests, ordered): (impl IntoIterator<Item = Digest>, &[EnvelopeDigest]),
+        requests: impl IntoIterator<Item = Digest>,
+        ordered: &[EnvelopeDigest],
         changed: impl IntoIterator<Item = (ChannelId, Option<OpenBlock>)>,
         now: Instant,
         outlet: &mut impl Outlet<E>,
@@ -419,7 +425,7 @@ impl<E: Envelope> Dispatcher<E> {
 
     /// The waiting envelope that a request of `member` names by digest instead of carrying it. Only the leader may
     /// refer to an envelope, and only once.
-    pub fn refer_to(&mut self, (digest, member): (&EnvelopeDigest, ReplicaId)) -> Option<&E> {
+    pub fn refer_to(&mut self, digest: &EnvelopeDigest, member: ReplicaId) -> Option<&E> {
         if self.is_led_by(member) { self.waiting.refer_to(digest) } else { None }
     }
 

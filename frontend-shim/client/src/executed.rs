@@ -55,7 +55,7 @@ impl Executed<'_> {
         // Look up earlier envelopes first. Otherwise, if this decision holds the frontend's test request (probe),
         // envelopes that were ordered long ago would seem to be left out.
         dispatcher.look_up(|channel, digest| has_ordered(self.ordering, channel, digest), outlet);
-        dispatcher.on_decision((requests, &self.noted.digests), changed, now, outlet);
+        dispatcher.on_decision(requests, &self.noted.digests, changed, now, outlet);
         outdated.into_iter().for_each(|channel| dispatcher.flush_channel(channel, now, outlet));
         // Report closed chains last, because that clears the dispatcher's cache, and this decision may have ordered
         // envelopes in a chain that it also closes.

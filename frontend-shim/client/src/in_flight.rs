@@ -217,7 +217,7 @@ impl<W, K: Signer, L: Link> InFlight<W, K, L> {
         abridge: impl Fn(ReplicaId, &Sealed<Request>) -> Option<Bytes>,
     ) {
         let sealed = Request { id: self.number(now), body }.seal(self.view.group(), &*self.key);
-        self.send_sealed((L::frame(sealed.bytes()), &sealed), waiters, now, |replica| abridge(replica, &sealed));
+        self.send_sealed(L::frame(sealed.bytes()), &sealed, waiters, now, |replica| abridge(replica, &sealed));
     }
 
     /// Assigns the id of a request that the caller signs. The caller must [send](Self::send_sealed) such requests in
@@ -237,7 +237,8 @@ impl<W, K: Signer, L: Link> InFlight<W, K, L> {
     /// give a shorter frame for a node that already holds some of the envelopes.
     pub fn send_sealed(
         &mut self,
-        (frame, sealed): (Bytes, &Sealed<Request>),
+        frame: Bytes,
+        sealed: &Sealed<Request>,
         waiters: Vec<W>,
         now: Instant,
         mut abridge: impl FnMut(ReplicaId) -> Option<Bytes>,

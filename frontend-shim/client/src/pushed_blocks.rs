@@ -44,7 +44,7 @@ pub type MisbehaviourReport = (Misbehaviour, String);
 impl PushedBlocks {
     /// Starts without blocks, for a channel whose blocks below `next` already have enough signatures.
     #[must_use]
-    pub fn new(next: u64, (frontend, bodies): (FrontendId, Bodies), view: View) -> Self {
+    pub fn new(next: u64, frontend: FrontendId, bodies: Bodies, view: View) -> Self {
         let body_bytes = vec![0; view.n()];
         let (until, pushes, asked) = (next + WINDOW_BLOCKS_MAX, BTreeMap::new(), Voters::NONE);
         Self { frontend, bodies, view, next, until, pushes, body_bytes, asked, refuted: Voters::NONE }
@@ -174,7 +174,7 @@ mod tests {
     use super::*;
 
     fn blocks(bodies: Bodies) -> PushedBlocks {
-        PushedBlocks::new(1, (FrontendId([0; 32]), bodies), View::flat(GroupId([0; 32]), 4).unwrap())
+        PushedBlocks::new(1, FrontendId([0; 32]), bodies, View::flat(GroupId([0; 32]), 4).unwrap())
     }
 
     fn push(blocks: &mut PushedBlocks, replica: u16, number: u64, body_bytes: Option<usize>) -> Option<Misbehaviour> {

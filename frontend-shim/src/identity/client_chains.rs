@@ -37,7 +37,7 @@ impl ChainVerifier for Roots {
         let parse = |der: &CertificateDer<'_>| Certificate::from_der(der).map_err(other);
         let intermediates = intermediates.iter().map(parse).collect::<Result<_, _>>()?;
         let now_unix_s = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
-        let checked = check_tls_client(&self.0, (&parse(end_entity)?, intermediates), now_unix_s);
+        let checked = check_tls_client(&self.0, &parse(end_entity)?, intermediates, now_unix_s);
         // The kind of error determines the TLS alert that the client gets.
         Ok(checked.map_err(|error| match error {
             ChainError::UnknownAuthority => CertificateError::UnknownIssuer,

@@ -25,7 +25,7 @@ use block_store::ledger::{Heights, Ledger, StoredBlock};
 use blockcutter::update_rule::Signers;
 use bytes::Bytes;
 use fabric_channel::ChannelConfig;
-use frontend_client::body_search::{BodySearch, Silence, search};
+use frontend_client::body_search::{BodySearch, SourceTimings, search};
 use frontend_client::limits::{LEDGER_RETRY_AFTER, WINDOW_BLOCKS_MAX, WINDOW_BLOCKS_MIN, WINDOW_BYTES};
 use frontend_client::message::{Bodies, Push, body_source};
 use frontend_client::misbehaviour::Misbehaviour;
@@ -53,7 +53,7 @@ pub(crate) struct Collector {
     verifier: PushVerifier,
     number: u64,
     phase: Phase,
-    silence: Silence,
+    timings: SourceTimings,
     /// The bytes that each node had sent when the collector began to wait for a block's body, or when that wait last
     /// timed out. Growth since then shows that a node is still sending, and not silent.
     received_bytes: Vec<u64>,
@@ -119,7 +119,7 @@ impl Collector {
         // that of its first block.
         on_config(&channel, bodies, config);
         channel.change_signers(Signers::listen);
-        let silence = Silence::new(inbox.nodes().len());
+        let timings = SourceTimings::new(inbox.nodes().len());
         let (phase, received_bytes) = (Phase::Tallying(tally), vec![0; inbox.nodes().len()]);
         let (usual_body_bytes, credit_due) = (0, Instant::now());
         Ok(Self {
@@ -131,7 +131,7 @@ impl Collector {
             verifier,
             number,
             phase,
-            silence,
+            timings,
             received_bytes,
             usual_body_bytes,
             credit_due,
@@ -284,7 +284,7 @@ impl Collector {
     fn pushed_body(&mut self, certified: &Certified<Signed>, pushes: &[(ReplicaId, Push)]) -> Option<Body> {
         let (now, source) = (Instant::now(), body_source(self.frontend, self.number, self.group.view()));
         if let Phase::Certified(_, seeking @ None) = &mut self.phase {
-            *seeking = Some(search(source, &self.silence, now));
+            *seeking = Some(search(source, &self.timings, now));
             busy_nodes(&self.inbox, &mut self.received_bytes);
         }
         let mut matching = pushes.iter().filter(|(_, push)| push.data_hash == certified.data_hash);
@@ -352,7 +352,7 @@ impl Collector {
     fn accept_body(&mut self, replica: ReplicaId, bytes: usize, found: Instant) {
         self.usual_body_bytes = (self.usual_body_bytes * 7 / 8).max(bytes);
         if let Phase::Certified(_, Some(search)) = &self.phase
-            && let Some(late) = search.end(replica, &mut self.silence, found)
+            && let Some(late) = search.end(replica, &mut self.timings, found)
         {
             report(&self.inbox, self.number, late, Misbehaviour::SilentBody, "it was its turn");
         }
@@ -362,7 +362,7 @@ impl Collector {
         let now = Instant::now();
         report(&self.inbox, self.number, replica, Misbehaviour::WrongBody, what);
         self.inbox.drop_body(replica);
-        self.silence.skip(replica, now);
+        self.timings.skip(replica, now);
         if let Phase::Certified(_, Some(search)) = &mut self.phase {
             search.on_wrong(replica, now);
         }
@@ -378,7 +378,7 @@ impl Collector {
             stats.bodies_fetched.fetch_add(u64::from(is_asked), Ordering::Relaxed);
             is_asked
         };
-        if let Some(late) = seeking.go_on(certified.voters, &mut self.silence, now, fetch) {
+        if let Some(late) = seeking.go_on(certified.voters, &mut self.timings, now, fetch) {
             report(inbox, self.number, late, Misbehaviour::SilentBody, "it was its turn");
         }
     }

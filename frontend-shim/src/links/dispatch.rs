@@ -13,10 +13,10 @@ use blockcutter::Ordering as GroupState;
 use blockcutter::command::{self, Command};
 use bytes::Bytes;
 use fabric_proto::{ChannelId, Envelope};
-use frontend_client::dispatch::{Amount, Dispatcher, EnvelopeDigest, Leader, OpenBlock, Outlet, Source};
+use frontend_client::dispatch::{Amount, Dispatcher, EnvelopeDigest, Leader, Outlet, Source};
 use frontend_client::executed::Executed;
 use frontend_client::limits::{ENVELOPE_OVERHEAD_BYTES, FORWARDED_BYTES_MAX};
-use mod_smart::{Digest, InstanceId, ReplicaId, Request, Sealed, Voters};
+use mod_smart::{InstanceId, ReplicaId, Request, Sealed, Voters};
 use tokio::sync::{Notify, Semaphore};
 use tokio_util::sync::CancellationToken;
 
@@ -129,7 +129,7 @@ impl Dispatch {
         }
         self.with(|dispatcher, now, outlet| {
             for (channel, (amount, digests)) in &channels {
-                dispatcher.on_request((request.digest(), channel, *amount), digests, now, outlet);
+                dispatcher.on_request(request.digest(), channel, *amount, digests, now, outlet);
             }
         });
     }
@@ -157,19 +157,19 @@ impl Dispatch {
         let waiting = Waiting::forwarded(channel, Order::Envelope { sequence, envelope }, permit);
         self.stay_active();
         self.with(|dispatcher, now, outlet| {
-            dispatcher.on_forwarded(waiting.digested(digest), (digest, member), now, outlet)
+            dispatcher.on_forwarded(waiting.digested(digest), digest, member, now, outlet)
         });
     }
 
     /// Tells the dispatcher that the leader already had an envelope which this frontend forwarded, so its client sends
     /// to the leader too.
     pub fn on_copy_reported(&self, member: ReplicaId, digest: EnvelopeDigest) {
-        self.with(|dispatcher, now, _| dispatcher.on_copy_reported((digest, member), now));
+        self.with(|dispatcher, now, _| dispatcher.on_copy_reported(digest, member, now));
     }
 
     /// Tells the dispatcher of a member's announcement that the envelopes with these digests wait at its frontend.
     pub fn on_announced(&self, member: ReplicaId, digests: &[EnvelopeDigest]) {
-        self.with(|dispatcher, now, outlet| dispatcher.on_announced((digests, member), now, outlet));
+        self.with(|dispatcher, now, outlet| dispatcher.on_announced(digests, member, now, outlet));
     }
 
     /// The bytes of the envelope with this digest that waits in this frontend, if `member` may name it by digest alone
@@ -210,7 +210,7 @@ impl Dispatch {
         read: impl Fn(&Waiting) -> T,
     ) -> Option<T> {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        let waiting = state.as_mut()?.dispatcher.refer_to((digest, member))?;
+        let waiting = state.as_mut()?.dispatcher.refer_to(digest, member)?;
         self.queue.counters().restored.fetch_add(1, Ordering::Relaxed);
         Some(read(waiting))
     }
@@ -219,7 +219,7 @@ impl Dispatch {
         let digest = digest.unwrap_or_else(|| Envelope::digest_of(waiting.order().envelope()));
         self.stay_active();
         self.with(|dispatcher, now, outlet| {
-            dispatcher.on_client(waiting.digested(digest), (digest, source), now, outlet)
+            dispatcher.on_client(waiting.digested(digest), digest, source, now, outlet)
         });
     }
 
@@ -271,7 +271,8 @@ impl Dispatch {
         let (now, mut outlet) = (Instant::now(), RelayOutlet(self));
         dispatcher.follow(self.leader(leader()), now, &mut outlet);
         if let Some(progress) = self.progress.get() {
-            dispatcher.on_progress(progress(), now);
+            let (ours, theirs) = progress();
+            dispatcher.on_progress(ours, theirs, now);
         }
         work(dispatcher, now, &mut outlet);
         if let Some(deadline) = dispatcher.deadline().filter(|due| armed.is_none_or(|armed| *due < armed)) {

@@ -46,7 +46,7 @@ impl Inbox {
         view: View,
         nodes: Vec<Arc<NodeHandle>>,
     ) -> Self {
-        let blocks = PushedBlocks::new(channel.ledger().certified_height(), (frontend, bodies), view);
+        let blocks = PushedBlocks::new(channel.ledger().certified_height(), frontend, bodies, view);
         let state = Mutex::new(State { blocks, credited: vec![0; nodes.len()] });
         let has_other_chain = nodes.iter().map(|_| AtomicBool::new(false)).collect();
         Self {

@@ -51,18 +51,18 @@ impl ConsenterProber<'_> {
         reach::check_move(view, founders(current, next), &probes)?;
         let asking = probes.iter().map(|(consenter, seen)| self.inquire(consenter, *seen, &next_group, next));
         let (replies, connections): (Vec<_>, Vec<_>) = join_all(asking).await.into_iter().unzip();
-        let census = GroupReplies { view, replies: &replies };
-        if census.lacks_only_a_join(current, next) && self.do_all_consenters_answer(next).await {
+        let group_replies = GroupReplies { view, replies: &replies };
+        if group_replies.lacks_only_a_join(current, next) && self.do_all_consenters_answer(next).await {
             let channel = next.channel_id();
             tracing::warn!("channel {channel}: after this update it orders nothing until its new consenter has joined");
             return Ok(());
         }
-        census.check_move(current, next, SystemTime::now())?;
+        group_replies.check_move(current, next, SystemTime::now())?;
         let (signers, settings) =
             (served.signers(), served.settings().map(|noted| noted.settings.clone()).unwrap_or_default());
         let known = Known { signers: &signers, settings: &settings };
         let (sequence, envelope) = (update.sequence(), update.envelope().clone());
-        let proposal = Proposal { may_be_new: census.may_be_new(), sequence, envelope };
+        let proposal = Proposal { may_be_new: group_replies.may_be_new(), sequence, envelope };
         let other_key = || Outcome(Err(Refusal::Stops("its address shows another TLS server key".to_owned())));
         let outcomes = probes.iter().map(|(_, seen)| (seen.handshake == Handshake::OtherKey).then(other_key));
         trial::propose(connections, outcomes.collect(), &next_group, next, known, &proposal).await

@@ -512,7 +512,7 @@ impl RelayTask {
 
     fn send(&mut self, Ready { frame, request, mut abridged, waiters }: Ready<Vec<Waiter>>) {
         let shorter = |node| self.hand_off.put(node, &request).or_else(|| abridged.remove(&node));
-        self.table.send_sealed((frame, &request), waiters, Instant::now(), shorter);
+        self.table.send_sealed(frame, &request, waiters, Instant::now(), shorter);
     }
 }
 

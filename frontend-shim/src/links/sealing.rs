@@ -64,8 +64,9 @@ impl Sealer {
     }
 
     fn seal<W>(&self, id: RequestId, batch: RequestBatchBuilder, entries: Vec<Entry>, waiters: W) -> Ready<W> {
-        let body = (id, batch.bytes(), |writer: &mut Writer| batch.write(writer));
-        let (frame, request) = Request::seal_in_frame(ToNode::submit_head, body, self.group, &*self.key);
+        let write = |writer: &mut Writer| batch.write(writer);
+        let (frame, request) =
+            Request::seal_in_frame(ToNode::submit_head, id, batch.bytes(), write, self.group, &*self.key);
         if let Some(digests) = batch.digests() {
             self.digests.insert(request.digest(), &digests.into());
         }

@@ -47,8 +47,8 @@ pub async fn inquire(route: Route<'_>, group: &OrderingGroup, channel: &ChannelI
             }
             Route::Own(connect) => TrialConnection::over(connect()),
         };
-        let standing = MemberState::decode(connection.exchange(&inquiry.encode()).await?).ok()?;
-        Some((Reply::MemberState(standing), Some(connection)))
+        let member_state = MemberState::decode(connection.exchange(&inquiry.encode()).await?).ok()?;
+        Some((Reply::MemberState(member_state), Some(connection)))
     };
     timeout(ANSWER_TIMEOUT, asking).await.ok().flatten().unwrap_or_default()
 }

@@ -59,8 +59,8 @@ fn a_copy_that_comes_after_the_transfer_that_skipped_its_decision_is_answered_at
     for bytes in [envelope(1), envelope(2)] {
         // It waits because a request holds it.
         let digest = fabric_proto::Envelope::digest_of(&bytes);
-        dispatcher.on_request((Digest(digest), &bftch(), Amount::one(bytes.len())), &[digest], now, &mut exits);
-        dispatcher.on_client(Admitted(bftch(), bytes), (digest, Source(0)), now, &mut exits);
+        dispatcher.on_request(Digest(digest), &bftch(), Amount::one(bytes.len()), &[digest], now, &mut exits);
+        dispatcher.on_client(Admitted(bftch(), bytes), digest, Source(0), now, &mut exits);
     }
     let executed = Executed { requests: &[], noted: &Noted::default(), outputs: &[], ordering: &ordering };
     executed.tell(&mut dispatcher, now, &mut exits);

@@ -36,7 +36,7 @@ mod texts;
 mod tool;
 
 use block_store::body::read_body;
-use block_store::fetch::{FetchedBlock, Told};
+use block_store::fetch::{FetchResponse, FetchedBlock};
 use blockcutter::config_block::ConfigBlock;
 use bytes::Bytes;
 use fabric_channel::{BlockVerifier, bounds, policy_fit};
@@ -236,9 +236,9 @@ fn creator(input: &[u8]) -> Outcome {
 
 fn block_signatures(input: &[u8]) -> Outcome {
     let given = FetchedBlock { number: 1, signatures: Bytes::copy_from_slice(input), body: Bytes::new() };
-    let sent = Told::Block(given).encode();
-    match Told::decode(Frame { kind: sent[4], payload: sent.slice(5..) }) {
-        Ok(Told::Block(given)) => {
+    let sent = FetchResponse::Block(given).encode();
+    match FetchResponse::decode(Frame { kind: sent[4], payload: sent.slice(5..) }) {
+        Ok(FetchResponse::Block(given)) => {
             let (header, slots) = (block(1).header.unwrap_or_default(), vec![given.signatures]);
             let verdict = BlockVerifier::new(&CONFIG).verify_signatures(&header, &BlockMetadata { metadata: slots });
             verdict.map(|()| "a certificate").into()

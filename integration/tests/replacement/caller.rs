@@ -2,7 +2,7 @@
 
 use std::assert_matches;
 
-use block_store::fetch::Told;
+use block_store::fetch::FetchResponse;
 use block_store::group::{OrderingGroup, ordering_group};
 use bytes::Bytes;
 use fabric_channel::ChannelConfig;
@@ -85,7 +85,7 @@ impl Caller {
     /// A connection that is welcome to ask for blocks.
     pub async fn reading(&self) -> Call {
         let mut reading = self.dial(|_| ToNode::Read(Read { version: VERSION, group: self.group.id() })).await;
-        assert_eq!(reading.told().await, Some(Told::Welcome));
+        assert_eq!(reading.told().await, Some(FetchResponse::Welcome));
         reading
     }
 
@@ -119,8 +119,8 @@ impl Call {
     }
 
     /// What a node that fetches blocks hears next.
-    pub async fn told(&mut self) -> Option<Told> {
-        Some(Told::decode(self.frame().await?).unwrap())
+    pub async fn told(&mut self) -> Option<FetchResponse> {
+        Some(FetchResponse::decode(self.frame().await?).unwrap())
     }
 
     async fn frame(&mut self) -> Option<Frame> {

@@ -5,7 +5,7 @@ use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 
-use block_store::fetch::{Ask, Told};
+use block_store::fetch::{FetchRequest, FetchResponse};
 use bytes::Bytes;
 use fabric_channel::{BlockVerifier, ChannelConfig};
 use fabric_proto::common::{Block, Status};
@@ -147,9 +147,9 @@ async fn a_removed_consenter_fetches_no_more_over_a_connection_that_stood_before
     let network = Network::start(&[1, 2, 3]).await;
     let mut reading = network.host().reading().await;
     let mut fetched = async |from| {
-        reading.say(Ask::Blocks { channel: ChannelId::new(CHANNEL).unwrap(), from, count: 1 }.encode()).await;
-        let Told::Block(block) = reading.told().await? else { return None };
-        assert_eq!(reading.told().await, Some(Told::End(from + 1)));
+        reading.say(FetchRequest::Blocks { channel: ChannelId::new(CHANNEL).unwrap(), from, count: 1 }.encode()).await;
+        let FetchResponse::Block(block) = reading.told().await? else { return None };
+        assert_eq!(reading.told().await, Some(FetchResponse::End(from + 1)));
         Some(block.number)
     };
     assert_eq!(fetched(1).await, Some(1));

@@ -129,7 +129,8 @@ impl Reading {
     #[must_use]
     pub fn sign(
         group: GroupId,
-        (member, folder): (ReplicaId, FolderId),
+        member: ReplicaId,
+        folder: FolderId,
         micros: u64,
         nonce: [u8; 32],
         key: &dyn Signer,

@@ -65,7 +65,7 @@ impl Replica {
     /// after each event.
     pub(super) fn watch_offer(&mut self, now: Time, actions: &mut Vec<Action>) {
         let mut is_overtaken = false;
-        while let Some(&(id, _)) = self.deadlines.offer.last().filter(|request| !self.still_waits(request)) {
+        while let Some(&(id, _)) = self.deadlines.offer.last().filter(|&&(id, digest)| !self.still_waits(id, digest)) {
             self.deadlines.offer.pop();
             // This replica resubmits the acknowledged requests of ended client sessions under its own id. If the leader
             // then ends this replica's session too, it is dropping them a second time, and is replaced.
@@ -122,14 +122,15 @@ impl Replica {
     /// Sends the digests of the overdue requests that this replica has announced and that are still pending. The
     /// receivers fetch the bodies that they lack.
     pub(super) fn repeat_offer(&self, to: Recipients, actions: &mut Vec<Action>) {
-        let offer: Vec<_> = self.deadlines.offer.iter().filter(|request| self.still_waits(request)).copied().collect();
+        let offer: Vec<_> =
+            self.deadlines.offer.iter().filter(|&&(id, digest)| self.still_waits(id, digest)).copied().collect();
         if !offer.is_empty() {
             actions.push(Action::Send(to, Message::Offer(offer)));
         }
     }
 
-    fn still_waits(&self, (id, digest): &(RequestId, Digest)) -> bool {
-        self.pending.is_waiting(*digest) && self.sessions.state_of(*id) == RequestState::Fresh
+    fn still_waits(&self, id: RequestId, digest: Digest) -> bool {
+        self.pending.is_waiting(digest) && self.sessions.state_of(id) == RequestState::Fresh
     }
 
     /// Whether a correct replica has delivered beyond the instances that are in progress here. The group then makes

@@ -21,7 +21,7 @@ use crate::id::{Client, Digest, InstanceId, Regency, ReplicaId, Time};
 use crate::limits::Limits;
 use crate::message::{Message, Propose};
 use crate::quorum::View;
-use crate::record::{Decided, Record, Silence};
+use crate::record::{Decided, ReadmissionProgress, Record};
 use crate::request::Request;
 use crate::seal::Sealed;
 use crate::sessions::{RequestState, Sessions};
@@ -52,7 +52,7 @@ pub struct Recovered {
     /// An instance after which a checkpoint was due, and whose [`Record::Mark`] has not been read from the journal yet.
     /// If the crash lost the record, it is written after the replay.
     unmarked: Option<InstanceId>,
-    silence: Option<Silence>,
+    silence: Option<ReadmissionProgress>,
     was_silent: bool,
     is_founder: bool,
     answered: Vec<(ReplicaId, u64)>,
@@ -162,7 +162,8 @@ impl Recovered {
     /// # Errors
     /// The journal does not continue the checkpoint, or contradicts itself.
     pub fn replay(&mut self, record: Record, actions: &mut Vec<Action>) -> Result<(), RecoveryError> {
-        self.has_only_begun = !self.has_past && matches!(record, Record::Silent(Silence { until: None, .. }));
+        self.has_only_begun =
+            !self.has_past && matches!(record, Record::Silent(ReadmissionProgress { until: None, .. }));
         self.has_past = true;
         match record {
             Record::Body(request) => {
@@ -222,7 +223,8 @@ impl Recovered {
                 // Work out whether this replica was among the first voters of a new group. If so, the instance that it
                 // had to pass before voting was at most two windows of open instances beyond the start.
                 let margin = 2 * self.replica.limits.instances_open_max;
-                let is_first = |silence: Silence| silence.until.is_none_or(|until| until.delivered.0 <= margin);
+                let is_first =
+                    |silence: ReadmissionProgress| silence.until.is_none_or(|until| until.delivered.0 <= margin);
                 self.is_founder = self.silence.take().is_some_and(is_first) && self.replica.delivered.0 == 0;
             }
             Record::Answered(replica, nonce) => self.answered.push((replica, nonce)),
@@ -303,7 +305,7 @@ impl Recovered {
     /// and must differ for every disk loss.
     #[must_use]
     pub fn finish_silent(mut self, nonce: u64, actions: &mut Vec<Action>) -> Replica {
-        let silence = Silence { nonce, until: None };
+        let silence = ReadmissionProgress { nonce, until: None };
         (self.silence, self.was_silent) = (Some(silence), true);
         actions.push(Action::Persist(Record::Silent(silence)));
         if !self.replica.view.has_writes() {

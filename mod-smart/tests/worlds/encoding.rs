@@ -7,7 +7,7 @@ use mod_smart::certificate::{SignedVote, Vote, VoteKind};
 use mod_smart::checkpoint::{CheckpointVote, SignedCheckpoint};
 use mod_smart::codec::CodecError;
 use mod_smart::message::{DecidedBatch, ProbeReply, Propose, Status};
-use mod_smart::record::{Decided, Silence, Until};
+use mod_smart::record::{Decided, ReadmissionProgress, Until};
 use mod_smart::synchronization::{Claim, SignedStopData};
 use mod_smart::{
     Client, Digest, Epoch, Evidence, FrontendId, InstanceId, Keyring, Manifest, Message, Proof, Record, Regency,
@@ -168,8 +168,8 @@ fn records() -> Vec<(Record, String)> {
         (Record::Checkpointed(CheckpointVote { instance, digest }), "1:9 8:4 aa*32".into()),
         (Record::Stable(stable(digest).0), format!("1:10 {}", stable(digest).1)),
         (Record::Mark(instance), "1:11 8:4".into()),
-        (Record::Silent(Silence { nonce: 9, until: None }), "1:12 8:9 1:0".into()),
-        (Record::Silent(Silence { nonce: 9, until }), "1:12 8:9 1:1 8:4 8:2".into()),
+        (Record::Silent(ReadmissionProgress { nonce: 9, until: None }), "1:12 8:9 1:0".into()),
+        (Record::Silent(ReadmissionProgress { nonce: 9, until }), "1:12 8:9 1:1 8:4 8:2".into()),
         (Record::Readmitted, "1:13".into()),
         (Record::Answered(ReplicaId(3), 9), "1:14 2:3 8:9".into()),
     ]

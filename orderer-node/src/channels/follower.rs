@@ -182,7 +182,7 @@ impl Follower {
                 End::Unfit | End::Contradicts | End::Forbidden if !counts(source) => End::Failed,
                 end => end,
             };
-            let pause = match turns.on_end((source, sources.len()), next, end) {
+            let pause = match turns.on_end(source, sources.len(), next, end) {
                 Next::Turn(pause) => pause,
                 Next::Misled { source, pause } => {
                     if let Some(registrar) = self.registrar.upgrade() {

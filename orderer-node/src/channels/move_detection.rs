@@ -21,7 +21,7 @@ use block_store::consenter_history::{consenter_spans, last_config};
 use block_store::verified_chain::VerifiedChain;
 use channel_life::life::Event;
 use channel_life::missed_move;
-use channel_life::missed_move::{MoveVerifier, Searches, Shown, Testimony};
+use channel_life::missed_move::{MoveEvidence, MoveReports, MoveVerifier, Searches};
 use channel_life::notes::Mark;
 use fabric_proto::ChannelId;
 use fabric_proto::block::Tip;
@@ -109,8 +109,8 @@ impl Registrar {
             let theirs = timeout(BLOCK_TIMEOUT, newest_up_to(&source, tip.number)).await.ok()?.ok()?;
             Some((member, theirs))
         });
-        let shown: Vec<(ReplicaId, Tip)> = join_all(asked).await.into_iter().flatten().collect();
-        let comparing = spawn_blocking(move || missed_move::is_contradicted(&Headers(&ledger), me, &shown, &view));
+        let evidence: Vec<(ReplicaId, Tip)> = join_all(asked).await.into_iter().flatten().collect();
+        let comparing = spawn_blocking(move || missed_move::is_contradicted(&Headers(&ledger), me, &evidence, &view));
         comparing.await.ok()?
     }
 
@@ -141,11 +141,11 @@ impl Registrar {
             (self.puller.endpoints_and_consenters(config), group_of(config).map_err(anyhow::Error::msg)?);
         let member_at = |address| old.replica_of(missed_move::consenter_at(old.consenters(), address)?);
         let asked = sources.iter().map(|source| move_behind(source, &known).map(|answer| (source.name(), answer)));
-        let (mut asked, mut testimony) = (asked.collect::<FuturesUnordered<_>>(), Testimony::default());
+        let (mut asked, mut reports) = (asked.collect::<FuturesUnordered<_>>(), MoveReports::default());
         let any = async {
             while let Some((address, answer)) = asked.next().await {
                 match answer {
-                    Ok(Some(shown)) if testimony.hear(member_at(address), shown, old.view()) => return true,
+                    Ok(Some(evidence)) if reports.hear(member_at(address), evidence, old.view()) => return true,
                     Ok(_) => {}
                     Err(error) => tracing::debug!(error = format!("{error:#}"), "asked where a channel is ordered"),
                 }
@@ -173,7 +173,7 @@ async fn newest_up_to(source: &Source, number: u64) -> anyhow::Result<Tip> {
 
 /// Asks an orderer for its first config block after the `known` chain that changes the consenters, and verifies that
 /// block.
-async fn move_behind(source: &Source, known: &VerifiedChain) -> anyhow::Result<Option<Shown>> {
+async fn move_behind(source: &Source, known: &VerifiedChain) -> anyhow::Result<Option<MoveEvidence>> {
     let (next, known_config) = (known.next(), known.config().context("the ledger is empty")?);
     let newest = Seek { from: Position::Newest, to: Position::Newest, content: Content::HeadersWithSignatures };
     let mut blocks = source.open(newest, ANSWER_TIMEOUT).await?;
@@ -190,9 +190,9 @@ async fn move_behind(source: &Source, known: &VerifiedChain) -> anyhow::Result<O
     for number in numbers.into_iter().rev() {
         blocks.seek(Seek::range(number, number)).await?;
         let block = single_block(&mut blocks).await?;
-        if let Some(shown) = showing.advance(number, &block).map_err(anyhow::Error::msg)? {
+        if let Some(evidence) = showing.advance(number, &block).map_err(anyhow::Error::msg)? {
             follows(&mut blocks, known, &block.header.unwrap_or_default()).await?;
-            return Ok(Some(shown));
+            return Ok(Some(evidence));
         }
     }
     Ok(None)

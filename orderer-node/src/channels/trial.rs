@@ -66,15 +66,15 @@ impl Registrar {
             .table
             .config_and_ledger(&inquiry.channel)
             .and_then(|(config, _)| self.proposal_locks.of(caller, &config));
-        let standing = aside(async { self.inquiry_answer(inquiry.group, inquiry.members) }).await;
-        let Some(standing) = standing else {
+        let member_state = aside(async { self.inquiry_answer(inquiry.group, inquiry.members) }).await;
+        let Some(member_state) = member_state else {
             // Send an empty answer, which counts as none. A node of release 0.3.0 would take a closed connection for a
             // member that votes.
             writer.write_frame(encode_frame(Inquiry::KIND, &[])).await?;
             return Ok(writer.flush().await?);
         };
-        let standing = MemberState { holds_channel: proposal_lock.is_some(), ..standing };
-        writer.write_frame(encode_frame(Inquiry::KIND, &[&standing.encode()])).await?;
+        let member_state = MemberState { holds_channel: proposal_lock.is_some(), ..member_state };
+        writer.write_frame(encode_frame(Inquiry::KIND, &[&member_state.encode()])).await?;
         writer.flush().await?;
         let Some(proposal_lock) = proposal_lock else { return Ok(()) };
         let deadline = Instant::now() + TRIAL_TIME;
@@ -112,7 +112,7 @@ pub(crate) fn own_node(registrar: Weak<Registrar>) -> OwnNode {
 
 impl Registrar {
     /// Asks the other members of a group what they have stored of the group.
-    pub(crate) async fn census(&self, group: &OrderingGroup, channel: &ChannelId) -> Vec<Reply> {
+    pub(crate) async fn collect_replies(&self, group: &OrderingGroup, channel: &ChannelId) -> Vec<Reply> {
         let me = self.keys.membership(group).map(|membership| membership.me);
         let identity = self.hosting.mesh_identity();
         let identity = Directory::of_group(group).shown(&identity);
@@ -138,13 +138,13 @@ impl Registrar {
         if join.number > 0 || !self.keys.may_vote {
             return Ok(());
         }
-        let ours = self.standing(group.id(), group.plain_id())?;
+        let ours = self.member_state(group.id(), group.plain_id())?;
         let first = FirstGroup { ours, is_fenced, has_left };
         if !first.needs_inquiry(&join.config, now).map_err(anyhow::Error::msg)? {
             return Ok(());
         }
-        let census = GroupReplies { view: group.view(), replies: &self.census(&group, id).await };
-        Ok(census.check_join(&join.config, ours.votes, now)?)
+        let group_replies = GroupReplies { view: group.view(), replies: &self.collect_replies(&group, id).await };
+        Ok(group_replies.check_join(&join.config, ours.votes, now)?)
     }
 
     /// Has this node given up these members' group in a disaster recovery? True also if the record of that cannot be
@@ -153,17 +153,17 @@ impl Registrar {
         self.store.fenced().map_or(true, |fenced| fenced.contains(&members))
     }
 
-    fn standing(&self, group: GroupId, members: GroupId) -> anyhow::Result<MemberState> {
+    fn member_state(&self, group: GroupId, members: GroupId) -> anyhow::Result<MemberState> {
         match self.is_fenced(members) {
             true => Ok(MemberState::FENCED),
-            false => self.hosting.standing(group),
+            false => self.hosting.member_state(group),
         }
     }
 
     /// What this node answers about its state in a group. `None` if its disk cannot be read: the node then counts as
     /// unreachable, so that nobody takes its journal for lost, or for kept.
     fn inquiry_answer(&self, group: GroupId, members: GroupId) -> Option<MemberState> {
-        self.standing(group, members).inspect_err(|error| tracing::error!(%error, "an inquiry gets no answer")).ok()
+        self.member_state(group, members).inspect_err(|error| tracing::error!(%error, "an inquiry gets no answer")).ok()
     }
 
     async fn try_move(
@@ -286,7 +286,7 @@ async fn free_name(hosted: &HostedGroup, id: &ChannelId) -> u64 {
     let host = &hosted.group.sessions;
     // Check the group's state first and our channel set second. A chain opens only after a quorum has joined it, so
     // this order does not mistake the channel that has just moved here for an earlier chain.
-    while host.validator.rules().stretch(id).is_some() && host.channels.get(id).is_none() {
+    while host.validator.rules().ordered_range(id).is_some() && host.channels.get(id).is_none() {
         hosted.vote_on_closing(id, true);
         sleep(LOOK_AGAIN_AFTER).await;
     }

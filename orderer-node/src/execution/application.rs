@@ -6,7 +6,7 @@ use std::time::Duration;
 use block_store::ledger::Tip;
 use blockcutter::closing::Closings;
 use blockcutter::command::CommandError;
-use blockcutter::{Ahead, Command, CutBlock, CutTimers, Level, Ordering, Output, SkipReason, Stretch};
+use blockcutter::{Ahead, Command, CutBlock, CutTimers, Level, OrderedRange, Ordering, Output, SkipReason};
 use bytes::Bytes;
 use channel_life::takeover;
 use fabric_channel::ChannelConfig;
@@ -180,31 +180,31 @@ impl Application {
 
     /// The range of a channel's blocks that this group has ordered. `None` if the group has not opened the chain that
     /// this node has joined under that name.
-    fn stretch(&self, id: &ChannelId) -> Option<Stretch> {
-        self.ordering.stretch(id).filter(|_| self.has_reached(id))
+    fn ordered_range(&self, id: &ChannelId) -> Option<OrderedRange> {
+        self.ordering.ordered_range(id).filter(|_| self.has_reached(id))
     }
 
     /// Brings one channel's ledger, configuration, and its `open` and `moved` flags up to date with the replicated
     /// state.
     fn take_up_one(&self, id: &ChannelId, channel: &Arc<JoinedChannel>) -> Result<(), Fault> {
-        let Some(stretch) = self.stretch(id) else { return Ok(()) };
-        let tip = stretch.tip;
+        let Some(range) = self.ordered_range(id) else { return Ok(()) };
+        let tip = range.tip;
         let (channels, joined, name) = (self.channels.clone(), Arc::clone(channel), id.clone());
         let refuse = move |fault| {
             refuse_other_chain(&name, &joined, fault)?;
             channels.remove(&name);
             Ok(())
         };
-        self.catch_up.start_or_refuse(id, &channel.ledger, channel.style, stretch.opened_at.number, tip, refuse)?;
+        self.catch_up.start_or_refuse(id, &channel.ledger, channel.style, range.opened_at.number, tip, refuse)?;
         channel.served.note_taken_up(tip.number + 1);
         if let Some(chain) = self.ordering.chain(id) {
             channel.on_config(Arc::clone(chain.config()));
         }
-        if !stretch.is_moved {
+        if !range.is_moved {
             channel.on_level(self.ordering.level());
         }
         channel.open.send_replace(true);
-        if stretch.is_moved {
+        if range.is_moved {
             channel.moved.send_replace(Some(tip));
         }
         Ok(())
@@ -225,7 +225,7 @@ impl Application {
 
     /// Checks that the block after which the group began to order the channel belongs to this node's chain.
     fn check_opening(&self, id: &ChannelId, channel: &JoinedChannel) -> Result<(), Fault> {
-        let Some(opened) = self.stretch(id).map(|it| it.opened_at) else { return Ok(()) };
+        let Some(opened) = self.ordered_range(id).map(|it| it.opened_at) else { return Ok(()) };
         if opened == channel.opened_at
             || takeover::continues(channel.opened_at, opened, channel.ledger.header_hash(opened.number)?)
         {
@@ -359,7 +359,7 @@ impl Application {
     #[must_use]
     pub fn ledgers(&self) -> Vec<(Arc<JoinedChannel>, u64)> {
         let channels = self.channels.list();
-        let open = channels.iter().filter_map(|(id, channel)| Some((channel, self.stretch(id)?.tip)));
+        let open = channels.iter().filter_map(|(id, channel)| Some((channel, self.ordered_range(id)?.tip)));
         open.map(|(channel, tip)| (Arc::clone(channel), tip.number + 1)).collect()
     }
 
@@ -417,7 +417,7 @@ impl Application {
         if let Err(fault) = taken_up {
             return self.leave_other_chain(id, &channel, fault);
         }
-        let after = self.ordering.stretch(id).map_or(0, |stretch| stretch.opened_at.number);
+        let after = self.ordering.ordered_range(id).map_or(0, |range| range.opened_at.number);
         tracing::info!(channel = %id, after, "channel is open: a quorum of this ordering group has the same chain up to here");
         Ok(())
     }
@@ -465,7 +465,8 @@ impl Application {
         self.counts.envelopes += block.data.len() as u64;
         // The published rules include whether the group has made any block of a chain, so publish them to the
         // validators again after the first block.
-        if self.ordering.stretch(&block.channel).is_some_and(|it| it.opened_at.number + 1 == block.header.number) {
+        if self.ordering.ordered_range(&block.channel).is_some_and(|it| it.opened_at.number + 1 == block.header.number)
+        {
             self.in_force.set(self.ordering.rules());
         }
         let Some(channel) = self.joined(&block.channel) else { return Ok(()) };

@@ -80,7 +80,7 @@ pub(super) async fn execute(
     let mut execution = ordering.execute(decision.instance, outputs);
     for request in &decision.requests {
         let (Request { id, body }, digests) = (request.value(), observer.digests.get(&request.digest()));
-        execution.apply((id.client, body), digests.as_deref().unwrap_or_default(), &mut note);
+        execution.apply(id.client, body, digests.as_deref().unwrap_or_default(), &mut note);
     }
     let hashes = block_hashes::start(&execution).await;
     execution.finish(&hashes);

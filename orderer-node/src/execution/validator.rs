@@ -108,7 +108,7 @@ impl BodyValidator {
         origin: Client,
         admitted: &[bool],
     ) -> Result<Vec<Command>, Objection> {
-        self.within(self.verification, |rules| rules.admit_arriving(body, origin, (self.verification, admitted)))
+        self.within(self.verification, |rules| rules.admit_arriving(body, origin, self.verification, admitted))
     }
 
     fn validate_with(
@@ -146,7 +146,7 @@ impl BodyValidator {
                 let found = channels.map(|channels| copies::find(body, &[], rules, &channels));
                 let admitted = Vec::from_iter(found.iter().flatten().map(Option::is_some));
                 rules
-                    .admit_with_verified(body, id.client, self.members.as_deref(), (self.verification, &admitted))
+                    .admit_with_verified(body, id.client, self.members.as_deref(), self.verification, &admitted)
                     .map(drop)
             })
         })

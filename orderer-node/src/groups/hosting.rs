@@ -5,8 +5,8 @@
 mod consent;
 mod ending;
 mod hosted;
+mod member_state;
 mod setup;
-mod standing;
 mod states;
 mod unstarted;
 

@@ -72,12 +72,12 @@ impl Backlogs {
     fn moved_from(&self, hosted: &HostedGroup) -> Vec<(ChannelId, u64)> {
         let (rules, departures) = (hosted.group.sessions.validator.rules(), self.hosting.departures.load());
         let moved = |(id, entry): (&ChannelId, &Entry)| {
-            let stretch = rules.stretch(id).filter(|stretch| stretch.is_moved)?;
+            let range = rules.ordered_range(id).filter(|range| range.is_moved)?;
             // Check that our chain was in this group, because the group's state may hold an earlier chain of the same
             // name.
             let is_ours = departures.has(id, hosted.id())
                 || matches!(entry, Entry::Consenter { group, .. } if *group == hosted.id());
-            is_ours.then(|| (id.clone(), stretch.tip.number))
+            is_ours.then(|| (id.clone(), range.tip.number))
         };
         self.table.entries().iter().filter_map(moved).collect()
     }

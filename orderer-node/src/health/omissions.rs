@@ -39,15 +39,16 @@ impl Omission {
 impl Health {
     /// For each channel, the most serious task that the operator has still to do, if any.
     pub(crate) fn omissions(&self, counters: &Counters) -> BTreeMap<ChannelId, Omission> {
-        let rejoining =
-            self.table.expected_rejoins().into_iter().filter_map(|(group, id)| match self.hosting.standing(group) {
-                Ok(standing) if standing.votes => None,
+        let rejoining = self.table.expected_rejoins().into_iter().filter_map(|(group, id)| {
+            match self.hosting.member_state(group) {
+                Ok(member_state) if member_state.votes => None,
                 Ok(_) => Some((
                     id,
                     Omission::Rejoining(format!("this node does not vote yet in the former group {group}: wait")),
                 )),
                 Err(error) => Some((id, Omission::Other(error.to_string()))),
-            });
+            }
+        });
         let hosted = self.hosting.list().into_iter().flat_map(|hosted| self.omissions_in(&hosted));
         let served = |why: String| self.channels.list().into_iter().map(move |it| (it.id().clone(), why.clone()));
         let refused = self

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use channel_life::report::{FrontendReport, MemberReport};
-use channel_life::serving::{Judge, Presence, Verdict};
+use channel_life::serving::{Presence, ServingMonitor, Verdict};
 use fabric_proto::ChannelId;
 use frontend_shim::channels::{ChannelState, Outage};
 
@@ -56,7 +56,9 @@ impl Round<'_> {
         host.keyring.reports().set_for_frontends(FrontendReport {
             signer: self.health.keys.serialised(),
             client_key: self.health.renewals.tls_keys.load().client_key(),
-            unserved: unserved_for_frontends(host, |id| self.verdicts.get(id).is_some_and(Judge::warns_frontends)),
+            unserved: unserved_for_frontends(host, |id| {
+                self.verdicts.get(id).is_some_and(ServingMonitor::warns_frontends)
+            }),
             ..FrontendReport::default()
         });
     }

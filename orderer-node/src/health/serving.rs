@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::{MutexGuard, Weak};
 use std::time::{Duration, Instant};
 
-use channel_life::serving::{Group, Judge, Need, PeerAhead, PeerBehind, Reason, Verdict};
+use channel_life::serving::{Group, Need, PeerAhead, PeerBehind, Reason, ServingMonitor, Verdict};
 use fabric_proto::ChannelId;
 use frontend_shim::channels::{Channel, Outage};
 use mod_smart::GroupId;
@@ -23,20 +23,20 @@ use crate::health::evidence::EntrySnapshot;
 pub(crate) struct Service {
     pub(crate) info: ChannelInfo,
     pub(crate) verdict: Verdict,
-    /// Is the node still on its way back into the channel after its start? See [`Judge::is_returning`].
+    /// Is the node still on its way back into the channel after its start? See [`ServingMonitor::is_returning`].
     pub(crate) is_returning: bool,
-    /// Why the channel would not go on without this node. See [`Judge::need`].
+    /// Why the channel would not go on without this node. See [`ServingMonitor::need`].
     pub(crate) need: Option<Need>,
-    /// A peer that claims blocks which the consenters lack. See [`Judge::peer_ahead`].
+    /// A peer that claims blocks which the consenters lack. See [`ServingMonitor::peer_ahead`].
     pub(crate) peer_ahead: Option<PeerAhead>,
-    /// The peers that ask for blocks which are pruned here. See [`Judge::peers_behind`].
+    /// The peers that ask for blocks which are pruned here. See [`ServingMonitor::peers_behind`].
     pub(crate) peers_behind: Vec<PeerBehind>,
 }
 
 /// One health check of some channels. It collects the facts about each of their groups only once.
 pub(super) struct Round<'a> {
     pub(super) health: &'a Health,
-    pub(super) verdicts: MutexGuard<'a, BTreeMap<ChannelId, Judge>>,
+    pub(super) verdicts: MutexGuard<'a, BTreeMap<ChannelId, ServingMonitor>>,
     groups: BTreeMap<GroupId, Option<Group>>,
     now: Duration,
 }
@@ -103,38 +103,38 @@ impl<'a> Round<'a> {
             .get(id)
             .map(|entry| (EntrySnapshot::of(entry), entry.info(id, health.hosting.collects())))?;
         let evidence = health.evidence(id, &snapshot, info.height, &mut self.groups);
-        let judge = self.verdicts.entry(id.clone()).or_insert_with(|| Judge::joined(now));
-        let (before, verdict) = (judge.verdict().clone(), judge.judge(now, &evidence).clone());
+        let monitor = self.verdicts.entry(id.clone()).or_insert_with(|| ServingMonitor::joined(now));
+        let (before, verdict) = (monitor.verdict().clone(), monitor.judge(now, &evidence).clone());
         log(id, &before, &verdict);
-        for found in judge.look_at_peers(now, &evidence, requests) {
+        for found in monitor.look_at_peers(now, &evidence, requests) {
             tracing::warn!(channel = %id, "{found}");
         }
         match &snapshot {
-            EntrySnapshot::Consenter { channel, .. } => enforce(&channel.served, judge, now, None),
+            EntrySnapshot::Consenter { channel, .. } => enforce(&channel.served, monitor, now, None),
             EntrySnapshot::HeldBack(_) => {
-                health.channels.find(id.as_str()).iter().for_each(|served| enforce(served, judge, now, None))
+                health.channels.find(id.as_str()).iter().for_each(|served| enforce(served, monitor, now, None))
             }
             EntrySnapshot::Follower(Following { relayed: Some(relayed), progress, .. }) => {
-                enforce(&relayed.channel, judge, now, Some(RELAYED_READERS_WAIT_MAX));
-                let is_wanted = judge.wants_blocks(now);
+                enforce(&relayed.channel, monitor, now, Some(RELAYED_READERS_WAIT_MAX));
+                let is_wanted = monitor.wants_blocks(now);
                 progress.is_wanted.send_if_modified(|known| std::mem::replace(known, is_wanted) != is_wanted);
             }
             EntrySnapshot::Follower(_) | EntrySnapshot::Other(_) => {}
         }
-        info.status = info::status(judge, &evidence, &snapshot);
-        let (need, peer_ahead) = (judge.need().cloned(), judge.peer_ahead().cloned());
-        let peers_behind = judge.peers_behind().to_vec();
-        Some(Service { info, verdict, is_returning: judge.is_returning(now), need, peer_ahead, peers_behind })
+        info.status = info::status(monitor, &evidence, &snapshot);
+        let (need, peer_ahead) = (monitor.need().cloned(), monitor.peer_ahead().cloned());
+        let peers_behind = monitor.peers_behind().to_vec();
+        Some(Service { info, verdict, is_returning: monitor.is_returning(now), need, peer_ahead, peers_behind })
     }
 }
 
 /// Applies a channel's serving state to its clients. Readers of a stalled channel are sent away after `wait_max`, or
 /// else after the channel's election timeout, or else after a default.
-fn enforce(channel: &Channel, judge: &Judge, now: Duration, wait_max: Option<Duration>) {
-    channel.set_verdict(judge.verdict());
-    let is_stalled = judge.sends_readers_away(now, wait_max.or_else(|| channel.election_timeout()));
+fn enforce(channel: &Channel, monitor: &ServingMonitor, now: Duration, wait_max: Option<Duration>) {
+    channel.set_verdict(monitor.verdict());
+    let is_stalled = monitor.sends_readers_away(now, wait_max.or_else(|| channel.election_timeout()));
     channel.set_outage(Outage::Stalled, is_stalled);
-    channel.set_outage(Outage::OtherChain, judge.has_other_chain());
+    channel.set_outage(Outage::OtherChain, monitor.has_other_chain());
 }
 
 /// Logs a change of a channel's serving state. Waiting is a warning only if the channel was served before, because it

@@ -6,16 +6,16 @@ use std::time::Instant;
 
 use arc_swap::ArcSwap;
 use block_store::ledger::{Ledger, Tip};
-use channel_life::serving::{Judge, Verdict};
+use channel_life::serving::{ServingMonitor, Verdict};
 use fabric_proto::ChannelId;
 use mod_smart::GroupId;
 
-/// One [`Judge`] for each channel, which decides whether this node serves the channel. The lock is held from collecting
-/// the facts until the result is in force, so that an older result never replaces a newer one.
+/// One [`ServingMonitor`] for each channel, which decides whether this node serves the channel. The lock is
+/// held from collecting the facts until the result is in force, so that an older result never replaces a newer one.
 #[derive(Debug)]
 pub(crate) struct Verdicts {
     pub(super) epoch: Instant,
-    by_channel: Mutex<BTreeMap<ChannelId, Judge>>,
+    by_channel: Mutex<BTreeMap<ChannelId, ServingMonitor>>,
     pub(super) samples: Samples,
 }
 
@@ -27,7 +27,7 @@ impl Verdicts {
     /// Registers the channels that were already joined when the node started.
     pub(crate) fn resume(&self, channels: Vec<ChannelId>) {
         let now = self.epoch.elapsed();
-        self.lock().extend(channels.into_iter().map(|id| (id, Judge::resumed(now))));
+        self.lock().extend(channels.into_iter().map(|id| (id, ServingMonitor::resumed(now))));
     }
 
     /// Drops a channel's health history, so that it starts afresh if it is joined again.
@@ -36,10 +36,10 @@ impl Verdicts {
     }
 
     pub(crate) fn last_verdict(&self, id: &ChannelId) -> Verdict {
-        self.lock().get(id).map_or_else(Verdict::starting, |judge| judge.verdict().clone())
+        self.lock().get(id).map_or_else(Verdict::starting, |monitor| monitor.verdict().clone())
     }
 
-    pub(super) fn lock(&self) -> MutexGuard<'_, BTreeMap<ChannelId, Judge>> {
+    pub(super) fn lock(&self) -> MutexGuard<'_, BTreeMap<ChannelId, ServingMonitor>> {
         self.by_channel.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use bytes::Bytes;
-use channel_life::recovery::Testimony;
+use channel_life::recovery::VotingReport;
 use fabric_channel::{ChannelConfig, Consenter};
 use fabric_proto::common::{Block, HeaderType, Status};
 use fabric_proto::orderer::BroadcastResponse;
@@ -219,16 +219,16 @@ impl Source {
     /// Finds out whether the orderer reports a lack of votes. It first sends an envelope that every orderer refuses, so
     /// that no block is written. An orderer that does not serve the channel answers that with another status, but gives
     /// its reason only for a valid envelope, which is sent next.
-    pub(crate) async fn testimony(&self) -> anyhow::Result<Testimony> {
+    pub(crate) async fn voting_report(&self) -> anyhow::Result<VotingReport> {
         let (_, _, answer) = self.offer(HeaderType::Config, b"orderer restore").await?;
         Ok(match answer.status() {
             // Only Fabric's wording tells this refusal from the BAD_REQUEST for an unknown channel.
-            Status::BadRequest if answer.info.contains("cannot be processed directly") => Testimony::NoComplaint,
+            Status::BadRequest if answer.info.contains("cannot be processed directly") => VotingReport::NoComplaint,
             Status::ServiceUnavailable => {
                 let (_, _, answer) = self.offer(HeaderType::Message, b"orderer restore").await?;
-                Testimony::of_refusal(&answer.info)
+                VotingReport::of_refusal(&answer.info)
             }
-            _ => Testimony::Unclear,
+            _ => VotingReport::Unclear,
         })
     }
 

@@ -72,7 +72,7 @@ pub(super) fn frontend_acceptor(registrar: Arc<Registrar>) -> (Acceptor, mpsc::R
 pub(super) async fn serve_frontends(mut accepted: mpsc::Receiver<Accepted>, registrar: Arc<Registrar>) {
     // Rate-limit the log lines about unknown callers separately, so that they cannot crowd out those about known ones.
     let (of_strangers, of_others) = (Arc::new(LogPace::default()), Arc::new(LogPace::default()));
-    while let Some(Accepted { socket, peer, certificates, standing: priority }) = accepted.recv().await {
+    while let Some(Accepted { socket, peer, certificates, priority }) = accepted.recv().await {
         let Some(certificate) = certificates.into_iter().next() else { continue };
         let registrar = registrar.clone();
         let pace = Arc::clone(if priority == Priority::Stranger { &of_strangers } else { &of_others });

@@ -11,7 +11,7 @@ use std::ops::Range;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use block_store::fetch::{ANSWER_BYTES_MAX, Ask, BLOCKS_MAX, FetchedBlock, LINKS_MAX, Told};
+use block_store::fetch::{ANSWER_BYTES_MAX, BLOCKS_MAX, FetchRequest, FetchResponse, FetchedBlock, LINKS_MAX};
 use block_store::ledger::{Ledger, LedgerError};
 use fabric_proto::ChannelId;
 use fabric_proto::common::BlockMetadata;
@@ -59,7 +59,7 @@ where
 /// Tries to tell the node that asked for blocks why it is refused.
 async fn refuse<W: AsyncWrite + Unpin>(writer: &mut FrameWriter<W>, reason: String) -> SessionEnd {
     let telling = async {
-        writer.write_frame(Told::Refused(reason.clone()).encode()).await?;
+        writer.write_frame(FetchResponse::Refused(reason.clone()).encode()).await?;
         writer.shutdown().await
     };
     if !matches!(timeout(READER_STALLED_MAX, telling).await, Ok(Ok(()))) {
@@ -89,15 +89,15 @@ impl<W: AsyncWrite + Unpin> ReaderSession<'_, W> {
 
     /// Answers requests until the reader closes the connection or is idle for [`READER_IDLE_MAX`].
     async fn answer<R: AsyncRead + Unpin>(&mut self, mut reader: FrameReader<R>) -> Result<(), SessionEnd> {
-        self.tell(&Told::Welcome).await?;
+        self.tell(&FetchResponse::Welcome).await?;
         self.writer.flush().await?;
         loop {
             let Ok(frame) = timeout(READER_IDLE_MAX, reader.read_frame()).await else { return Ok(()) };
             let Some(frame) = frame? else { return Ok(()) };
-            let ask = Ask::decode(frame).map_err(|error| SessionEnd::Garbage(error.to_string()))?;
+            let ask = FetchRequest::decode(frame).map_err(|error| SessionEnd::Garbage(error.to_string()))?;
             match ask {
-                Ask::Links { channel, last, count } => self.send_links(&channel, last, count).await?,
-                Ask::Blocks { channel, from, count } => self.send_blocks(&channel, from, count).await?,
+                FetchRequest::Links { channel, last, count } => self.send_links(&channel, last, count).await?,
+                FetchRequest::Blocks { channel, from, count } => self.send_blocks(&channel, from, count).await?,
             }
             let flushing = timeout(READER_STALLED_MAX, self.writer.flush()).await;
             flushing.unwrap_or_else(|_| Err(stalled()))?;
@@ -132,7 +132,7 @@ impl<W: AsyncWrite + Unpin> ReaderSession<'_, W> {
     async fn send_links(&mut self, channel: &ChannelId, last: u64, count: u16) -> Result<(), SessionEnd> {
         let count = usize::from(count).min(LINKS_MAX);
         let links = self.read(channel, move |ledger| ledger.links(last, count)).await?;
-        self.tell(&Told::Links(links)).await
+        self.tell(&FetchResponse::Links(links)).await
     }
 
     async fn send_blocks(&mut self, channel: &ChannelId, from: u64, count: u16) -> Result<(), SessionEnd> {
@@ -145,14 +145,14 @@ impl<W: AsyncWrite + Unpin> ReaderSession<'_, W> {
             }
             for block in blocks {
                 bytes += block.body.len();
-                self.tell(&Told::Block(block)).await?;
+                self.tell(&FetchResponse::Block(block)).await?;
                 next += 1;
             }
         }
-        self.tell(&Told::End(next)).await
+        self.tell(&FetchResponse::End(next)).await
     }
 
-    async fn tell(&mut self, told: &Told) -> Result<(), SessionEnd> {
+    async fn tell(&mut self, told: &FetchResponse) -> Result<(), SessionEnd> {
         let writing = timeout(READER_STALLED_MAX, self.writer.write_frame(told.encode())).await;
         Ok(writing.unwrap_or_else(|_| Err(stalled()))?)
     }

@@ -59,8 +59,8 @@ impl SessionHost {
             let rules = validator.rules();
             let passes_on = |id: &ChannelId| {
                 let is_wanted = !departures.is_followed(id) && !spooled.is_full(id);
-                let moved = channels.get(id).filter(|_| is_wanted).zip(rules.stretch(id));
-                moved.is_some_and(|(channel, stretch)| channel.search_after(stretch.tip.number).covers_new_envelopes())
+                let moved = channels.get(id).filter(|_| is_wanted).zip(rules.ordered_range(id));
+                moved.is_some_and(|(channel, range)| channel.search_after(range.tip.number).covers_new_envelopes())
             };
             if !commands.iter().all(|command| rules.can_carry(command, |id| departures.has(id, group), passes_on)) {
                 return Ok(None);

@@ -8,7 +8,7 @@ use std::io::Cursor;
 use std::sync::Arc;
 use std::time::Duration;
 
-use block_store::fetch::{Ask, Told};
+use block_store::fetch::{FetchRequest, FetchResponse};
 use block_store::ledger::Ledger;
 use bytes::Bytes;
 use fabric_proto::ChannelId;
@@ -145,7 +145,7 @@ impl Node {
         let mut reading = self
             .dial(caller, |_| ToNode::Read(Read { version: VERSION, group: self.host.view.group() }).encode())
             .await;
-        assert_eq!(reading.told().await, Told::Welcome);
+        assert_eq!(reading.told().await, FetchResponse::Welcome);
         reading
     }
 
@@ -223,19 +223,19 @@ impl Connection {
         }
     }
 
-    async fn told(&mut self) -> Told {
-        Told::decode(self.frame().await).unwrap()
+    async fn told(&mut self) -> FetchResponse {
+        FetchResponse::decode(self.frame().await).unwrap()
     }
 
     /// The numbers of the blocks in the answer, and why it ended early if it did.
     async fn read(&mut self, from: u64) -> (Vec<u64>, Option<String>) {
-        self.send(Ask::Blocks { channel: channel(), from, count: 64 }.encode()).await;
+        self.send(FetchRequest::Blocks { channel: channel(), from, count: 64 }.encode()).await;
         let mut numbers = Vec::new();
         loop {
             match self.told().await {
-                Told::Block(block) => numbers.push(block.number),
-                Told::End(_) => return (numbers, None),
-                Told::Refused(reason) => return (numbers, Some(reason)),
+                FetchResponse::Block(block) => numbers.push(block.number),
+                FetchResponse::End(_) => return (numbers, None),
+                FetchResponse::Refused(reason) => return (numbers, Some(reason)),
                 other => panic!("{other:?} in an answer"),
             }
         }
@@ -500,7 +500,7 @@ async fn a_reader_whose_connection_breaks_has_sent_no_garbage() {
     let world = World::new();
     let hosts = [world.host(1, &world.ledger())];
     let read = ToNode::Read(Read { version: VERSION, group: hosts[0].view.group() }).encode();
-    let ask = Ask::Blocks { channel: channel(), from: 0, count: 1 }.encode();
+    let ask = FetchRequest::Blocks { channel: channel(), from: 0, count: 1 }.encode();
     let end_after = async |rest: &[u8]| {
         let connection = tokio::io::join(Cursor::new([&read[..], rest].concat()), tokio::io::sink());
         serve(&hosts, connection, Caller::Embedded).await

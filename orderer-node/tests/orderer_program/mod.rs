@@ -90,7 +90,7 @@ fn start_on(dir: &Path, port: u16) -> (Child, Watchdog) {
     (node, watchdog)
 }
 
-fn told_at_its_end((node, _watchdog): (Child, Watchdog)) -> (Option<i32>, String) {
+fn told_at_its_end(node: Child, _watchdog: Watchdog) -> (Option<i32>, String) {
     told(&node.wait_with_output().unwrap())
 }
 
@@ -130,7 +130,8 @@ fn a_second_process_with_other_settings_leaves_the_record_of_the_journal_folder(
     assert!(lines.any(|line| line.contains("Beginning to serve requests")));
     let record = dir.path().join("data/journal-folder");
     std::fs::write(&record, "id\n/the/first/ones/volume").unwrap();
-    let (code, text) = told_at_its_end(start(dir.path()));
+    let (second, watchdog) = start(dir.path());
+    let (code, text) = told_at_its_end(second, watchdog);
     tell(&node, Signal::SIGTERM);
     node.wait().unwrap();
     assert!(code == Some(1) && text.contains("another process holds"), "{text}");
@@ -143,7 +144,8 @@ fn a_start_that_cannot_listen_leaves_the_record_of_the_journal_folder() {
     let (record, before) = (dir.path().join("data/journal-folder"), "id\n/a/volume/that/comes/late");
     std::fs::create_dir(dir.path().join("data")).unwrap();
     std::fs::write(&record, before).unwrap();
-    let (_, text) = told_at_its_end(start_on(dir.path(), taken.local_addr().unwrap().port()));
+    let (node, watchdog) = start_on(dir.path(), taken.local_addr().unwrap().port());
+    let (_, text) = told_at_its_end(node, watchdog);
     assert!(text.contains("cannot listen"), "{text}");
     assert_eq!(std::fs::read_to_string(record).unwrap(), before);
 }

@@ -224,10 +224,10 @@ async fn over_tls(
 
 /// A seek for block 1 by a client of the channel.
 fn seek_1(reader: &SigningIdentity, tls_cert_hash: &[u8]) -> Bytes {
-    seek(reader, (1, 1), tls_cert_hash)
+    seek(reader, 1, 1, tls_cert_hash)
 }
 
-fn seek(reader: &SigningIdentity, (start, stop): (u64, u64), tls_cert_hash: &[u8]) -> Bytes {
+fn seek(reader: &SigningIdentity, start: u64, stop: u64, tls_cert_hash: &[u8]) -> Bytes {
     use fabric_proto::common::ChannelHeader;
     use fabric_proto::orderer::{SeekInfo, SeekPosition, SeekSpecified, seek_position};
     let position = |number| SeekPosition { r#type: Some(seek_position::Type::Specified(SeekSpecified { number })) };
@@ -420,7 +420,7 @@ async fn a_foreign_authority_is_no_fault_once_a_peer_has_come_in() {
     let certificate = fabric_channel::Certificate::from_pem(leaf(&key, &issuer, "peer").as_bytes()).unwrap();
     let peer =
         SigningIdentity::new("Org1MSP", certificate, Arc::new(SigningKey::from_pem(key_pem.as_bytes()).unwrap()));
-    let requests = futures::stream::iter([seek(&peer, (0, u64::MAX), b"")]).chain(futures::stream::pending());
+    let requests = futures::stream::iter([seek(&peer, 0, u64::MAX, b"")]).chain(futures::stream::pending());
     let mut answers = proxy.deliver(requests).await.unwrap();
     let answer = deliver_response(timeout(TIMEOUT, answers.next()).await.unwrap().unwrap().unwrap()).unwrap();
     assert_matches!(answer.r#type, Some(Type::Block(_)), "{answer:?}");

@@ -107,12 +107,14 @@ pub(super) fn replace<E>(
 
 /// Replaces an unusable journal by an empty one, for the simulator. See [`replace`].
 pub fn begin_anew(
-    place: (&Arc<dyn Disk>, GroupId, JournalOptions),
-    checkpoint: (&CheckpointStore, Option<&Found>),
+    disk: &Arc<dyn Disk>,
+    group: GroupId,
+    options: JournalOptions,
+    checkpoints: &CheckpointStore,
+    newest: Option<&Found>,
     unusable: &Unusable,
     on_set_aside: impl FnOnce(&str, &str),
 ) -> anyhow::Result<Journal> {
-    let ((disk, group, options), (checkpoints, newest)) = (place, checkpoint);
     replace(disk, group, options, checkpoints, newest, unusable, on_set_aside).map_err(StartError::into_cause)
 }
 
@@ -202,8 +204,7 @@ mod tests {
         let unusable = open(&disk, GROUP, options, opened.newest.as_ref()).unwrap().err().unwrap();
         let mut aside = String::new();
         let note = |_: &str, prefix: &str| aside.push_str(prefix);
-        let mut journal =
-            begin_anew((&disk, GROUP, options), (&store, opened.newest.as_ref()), &unusable, note).unwrap();
+        let mut journal = begin_anew(&disk, GROUP, options, &store, opened.newest.as_ref(), &unusable, note).unwrap();
         assert!(aside.starts_with("damaged-") && !may_save(&journal, InstanceId(10)), "{aside}");
         journal.append(&Record::Readmitted).unwrap();
         journal.commit().unwrap();

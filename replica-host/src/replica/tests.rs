@@ -96,10 +96,11 @@ async fn setup(world: &World, me: u16, dir: &TempDir) -> (ReplicaSetup<HostFault
 
 impl Member {
     async fn start(world: &World, me: u16, dir: &TempDir) -> Self {
-        Self::start_with(setup(world, me, dir).await).await
+        let (setup, held, node) = setup(world, me, dir).await;
+        Self::start_with(setup, held, node).await
     }
 
-    async fn start_with((setup, held, node): (ReplicaSetup<HostFault>, Arc<Held>, Node)) -> Self {
+    async fn start_with(setup: ReplicaSetup<HostFault>, held: Arc<Held>, node: Node) -> Self {
         let (sum, gate) = (Arc::new(AtomicU64::new(0)), Arc::default());
         let make = |snapshot: Option<Bytes>| {
             let mut counter = Counter(Arc::clone(&sum), Arc::clone(&gate));
@@ -196,7 +197,7 @@ async fn start_lossy(world: &World, me: u16, dir: &TempDir, is_deaf: Arc<AtomicB
             }
         }
     });
-    Member::start_with((setup, held, node)).await
+    Member::start_with(setup, held, node).await
 }
 
 #[tokio::test]

@@ -5,10 +5,10 @@ use mod_smart::{GroupId, View};
 
 use super::Claim::{Away, Had, Has, Lacks, OtherChain};
 use super::*;
-use crate::serving::{Evidence, Judge, Role};
+use crate::serving::{Evidence, Role, ServingMonitor};
 
 struct Frontend {
-    judge: Judge,
+    monitor: ServingMonitor,
     now: Duration,
     group: u8,
     is_unserved: bool,
@@ -19,7 +19,7 @@ struct Frontend {
 impl Frontend {
     fn new() -> Self {
         Self {
-            judge: Judge::joined(Duration::ZERO),
+            monitor: ServingMonitor::joined(Duration::ZERO),
             now: Duration::ZERO,
             group: 1,
             is_unserved: false,
@@ -50,10 +50,10 @@ impl Frontend {
         });
         for _ in 0..4 * seconds {
             self.now += Duration::from_millis(250);
-            self.judge.judge(self.now, &Evidence { height, role: role.clone() });
+            self.monitor.judge(self.now, &Evidence { height, role: role.clone() });
         }
-        let state = self.judge.verdict().reason().map_or("serving", Reason::label);
-        format!("{state}{}", if self.judge.wants_blocks(self.now) { ", pulls" } else { "" })
+        let state = self.monitor.verdict().reason().map_or("serving", Reason::label);
+        format!("{state}{}", if self.monitor.wants_blocks(self.now) { ", pulls" } else { "" })
     }
 }
 
@@ -77,7 +77,7 @@ fn with_half_of_its_sessions_it_sends_readers_away_but_not_during_a_rolling_rest
     let (mut frontend, half) = (Frontend::serving(), [Has(5), Has(5), Away, Away]);
     assert_eq!(frontend.after(3, 5, half), "serving");
     assert_eq!(frontend.after(3, 5, half), "cut_off, pulls");
-    assert!(frontend.judge.keeps_readers_waiting_for(frontend.now).is_some());
+    assert!(frontend.monitor.keeps_readers_waiting_for(frontend.now).is_some());
 }
 
 #[test]
@@ -85,9 +85,9 @@ fn it_still_names_the_nodes_out_of_reach_when_the_last_one_refuses() {
     let mut frontend = Frontend { is_unserved: true, ..Frontend::serving() };
     assert_eq!(frontend.after(20, 5, [Has(5), Away, Away, Away]), "unserved, pulls");
     let cause = "too few of its nodes serve it: no session with node 2, node 3, node 4";
-    assert_eq!(frontend.judge.verdict().cause(), Some(cause));
+    assert_eq!(frontend.monitor.verdict().cause(), Some(cause));
     frontend.after(1, 5, [Has(5); 4]);
-    assert_eq!(frontend.judge.verdict().cause(), Some("too few of its nodes serve it"));
+    assert_eq!(frontend.monitor.verdict().cause(), Some("too few of its nodes serve it"));
 }
 
 #[test]
@@ -142,10 +142,10 @@ fn it_withholds_another_chain_until_a_block_fits_or_it_serves() {
         let mut frontend = Frontend::serving();
         for claims in [[OtherChain; 4], [Away; 4], [Lacks; 4], [Has(9); 4]] {
             frontend.after(5, 5, claims);
-            assert!(frontend.judge.has_other_chain(), "{claims:?}");
+            assert!(frontend.monitor.has_other_chain(), "{claims:?}");
         }
         frontend.after(1, height, claims);
-        assert!(!frontend.judge.has_other_chain(), "{claims:?}");
+        assert!(!frontend.monitor.has_other_chain(), "{claims:?}");
     }
 }
 
@@ -171,7 +171,7 @@ fn it_does_not_serve_while_its_requests_are_blocked() {
     let mut frontend = Frontend::serving();
     frontend.is_blocked = true;
     assert_eq!(frontend.after(15, 5, [Has(5); 4]), "blocked");
-    assert_eq!(frontend.judge.keeps_readers_waiting_for(frontend.now), None);
+    assert_eq!(frontend.monitor.keeps_readers_waiting_for(frontend.now), None);
     frontend.is_blocked = false;
     assert_eq!(frontend.after(1, 5, [Has(5); 4]), "serving");
 }
@@ -181,9 +181,9 @@ fn probes_get_past_a_blockage_and_past_no_other_obstacle() {
     let mut frontend = Frontend::serving();
     frontend.is_blocked = true;
     assert_eq!(frontend.after(15, 5, [Has(5); 4]), "blocked");
-    assert!(frontend.judge.verdict().takes_probes() && !frontend.judge.verdict().takes_envelopes());
+    assert!(frontend.monitor.verdict().takes_probes() && !frontend.monitor.verdict().takes_envelopes());
     assert_eq!(frontend.after(15, 5, [Lacks; 4]), "unserved, pulls");
-    assert!(!frontend.judge.verdict().takes_probes());
+    assert!(!frontend.monitor.verdict().takes_probes());
 }
 
 #[test]
@@ -191,7 +191,10 @@ fn a_block_that_cannot_be_written_is_a_fault_of_storage_until_it_is() {
     let mut frontend = Frontend::serving();
     frontend.write_fault = Some("cannot write".to_owned());
     assert_eq!(frontend.after(2, 5, [Has(6); 4]), "storage, pulls");
-    assert_eq!((frontend.judge.verdict().state(), frontend.judge.verdict().cause()), ("stuck", Some("cannot write")));
+    assert_eq!(
+        (frontend.monitor.verdict().state(), frontend.monitor.verdict().cause()),
+        ("stuck", Some("cannot write"))
+    );
     frontend.write_fault = None;
     assert_eq!(frontend.after(1, 6, [Has(6); 4]), "serving");
 }

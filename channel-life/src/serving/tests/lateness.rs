@@ -7,7 +7,7 @@ use crate::serving::Heights;
 
 /// One second in which all members are alike. They cut 200 blocks if they serve, and certify 100.
 fn saturate(world: &mut World) -> String {
-    let serves = world.judge.verdict().takes_envelopes();
+    let serves = world.monitor.verdict().takes_envelopes();
     let stored = world.heights.stored + 200 * u64::from(serves);
     let certified = stored.min(world.heights.certified + 100);
     world.heights = Heights { cut: stored, stored, certified, ..world.heights };
@@ -39,7 +39,7 @@ fn a_node_that_is_as_late_as_the_others_names_the_stage_and_the_load() {
         let mut world = World::serving();
         make_late(&mut world);
         assert_eq!(world.after(seconds), "waiting behind");
-        let verdict = world.judge.verdict().to_string();
+        let verdict = world.monitor.verdict().to_string();
         assert!(verdict.contains(stage) && verdict.contains("reduce the load"), "{verdict}");
         assert!(!verdict.contains("behind the others"), "{verdict}");
     }
@@ -56,7 +56,7 @@ fn left_behind() -> World {
 /// Whether readers of a channel without an election timeout are sent away after so many more seconds.
 fn sends_away_after(world: &mut World, seconds: u32) -> bool {
     world.after(seconds);
-    world.judge.sends_readers_away(world.now, None)
+    world.monitor.sends_readers_away(world.now, None)
 }
 
 #[test]

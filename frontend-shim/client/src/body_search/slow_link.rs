@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use mod_smart::{GroupId, ReplicaId, View, Voters};
 
-use super::{BodySearch, Silence, search};
+use super::{BodySearch, SourceTimings, search};
 
 /// A pushed block, with the time that the link still needs to carry it.
 struct Frame {
@@ -47,7 +47,7 @@ impl Link {
 fn requests(usual: Duration) -> usize {
     let (view, start, step) = (View::flat(GroupId([0; 32]), 4).unwrap(), Instant::now(), usual / 100);
     let time_of = |number: usize| usual * [10, 6, 14, 9, 13, 7, 11][number % 7] / 10;
-    let (mut link, mut silence, mut seeking) = (Link::default(), Silence::new(4), None::<BodySearch>);
+    let (mut link, mut timings, mut seeking) = (Link::default(), SourceTimings::new(4), None::<BodySearch>);
     let (mut now, mut next, mut requests) = (start, 0, 0);
     while next < BLOCKS {
         let number = link.pushed.len();
@@ -66,14 +66,14 @@ fn requests(usual: Duration) -> usize {
         };
         let search = seeking.get_or_insert_with(|| {
             link.busy = Voters::NONE;
-            search(ReplicaId(next as u16 % 4), &silence, now)
+            search(ReplicaId(next as u16 % 4), &timings, now)
         });
         if let Some(from) = body {
-            search.end(from, &mut silence, now);
+            search.end(from, &mut timings, now);
             (seeking, next) = (None, next + 1);
         } else {
             search.on_traffic(&view, pushed, now, || std::mem::take(&mut link.busy));
-            let late = search.go_on(pushed, &mut silence, now, |node| {
+            let late = search.go_on(pushed, &mut timings, now, |node| {
                 link.sessions[node.index()].push_back(Frame { number: next, has_body: true, left: time_of(next) });
                 requests += 1;
                 true

@@ -228,23 +228,23 @@ impl Group {
         let dispatcher = &mut self.dispatchers[member];
         dispatcher.follow(leader, now, &mut left);
         let theirs = ALL.iter().filter(|other| **other != member).map(|other| self.delivered[*other]).min().unwrap();
-        dispatcher.on_progress((InstanceId(self.delivered[member]), InstanceId(theirs)), now);
+        dispatcher.on_progress(InstanceId(self.delivered[member]), InstanceId(theirs), now);
         match event {
             None => _ = dispatcher.on_wake(now, &mut left),
             Some(Event::Client(copy, source)) => {
                 let digest = digest(copy.number);
-                dispatcher.on_client(copy, (digest, source), now, &mut left);
+                dispatcher.on_client(copy, digest, source, now, &mut left);
             }
             Some(Event::Forward(copy, from)) => {
                 let digest = digest(copy.number);
-                dispatcher.on_forwarded(copy, (digest, from), now, &mut left);
+                dispatcher.on_forwarded(copy, digest, from, now, &mut left);
             }
-            Some(Event::Report(digest, from)) => dispatcher.on_copy_reported((digest, from), now),
-            Some(Event::Announce(digests, from)) => dispatcher.on_announced((&digests, from), now, &mut left),
+            Some(Event::Report(digest, from)) => dispatcher.on_copy_reported(digest, from, now),
+            Some(Event::Announce(digests, from)) => dispatcher.on_announced(&digests, from, now, &mut left),
             Some(Event::Request(request, copies, from)) => {
                 let amount = Amount { envelopes: copies.len(), bytes: copies.iter().map(|it| it.bytes).sum() };
                 let digests: Vec<_> = copies.iter().filter(|_| from != member).map(|it| digest(it.number)).collect();
-                dispatcher.on_request((request, &channel, amount), &digests, now, &mut left);
+                dispatcher.on_request(request, &channel, amount, &digests, now, &mut left);
             }
             Some(Event::Decision(request, ordered, total)) => {
                 let content = Amount { envelopes: total % self.block, bytes: 0 };
@@ -252,7 +252,7 @@ impl Group {
                 let open = Some(OpenBlock { content, capacity, timeout: 2000 * MS });
                 self.decided[member].extend(&ordered);
                 self.delivered[member] += 1;
-                dispatcher.on_decision(([request], &ordered), [(channel, open)], now, &mut left);
+                dispatcher.on_decision([request], &ordered, [(channel, open)], now, &mut left);
             }
         }
         self.pass_on(member, left);
@@ -436,7 +436,7 @@ fn late_requests_of_another_frontend_stretch_the_timeout_only_so_far() {
 fn only_the_leader_may_refer_to_an_envelope_and_only_once() {
     let mut group = with_gateway(10);
     group.send(1, 5 * MS, |_| vec![2]);
-    let mut refers = |member| group.dispatchers[2].refer_to((&digest(group.next), ReplicaId(member))).is_some();
+    let mut refers = |member| group.dispatchers[2].refer_to(&digest(group.next), ReplicaId(member)).is_some();
     assert_eq!([refers(3), refers(0), refers(0)], [false, true, false]);
 }
 

@@ -1,6 +1,6 @@
 //! Fuzzes the frames with which a node fetches blocks from another.
 
-use block_store::fetch::{Ask, FetchedBlock, LINKS_MAX, Told};
+use block_store::fetch::{FetchRequest, FetchResponse, FetchedBlock, LINKS_MAX};
 use block_store::ledger::Link;
 use bytes::Bytes;
 use fabric_proto::ChannelId;
@@ -26,28 +26,28 @@ fn reading(input: &[u8]) -> Outcome {
     let frame = Frame { kind: *kind, payload: Bytes::copy_from_slice(payload) };
     let sent = encode_frame(frame.kind, &[&frame.payload]);
     let is_session = ToNode::decode(frame.clone()).is_ok() || ToFrontend::decode(frame.clone()).is_ok();
-    let ask = Ask::decode(frame.clone()).map(|ask| {
+    let ask = FetchRequest::decode(frame.clone()).map(|ask| {
         assert_eq!(ask.encode(), sent, "one message has one encoding");
         match ask {
-            Ask::Links { .. } => "an ask for links",
-            Ask::Blocks { .. } => "an ask for blocks",
+            FetchRequest::Links { .. } => "an ask for links",
+            FetchRequest::Blocks { .. } => "an ask for blocks",
         }
     });
-    let told = Told::decode(frame).map(|told| {
-        if let Told::Refused(reason) = &told {
+    let told = FetchResponse::decode(frame).map(|told| {
+        if let FetchResponse::Refused(reason) = &told {
             // A reason is mended on the way in, and cut to its bound on the way out.
             assert!(sent.len() < 2048 && reason.len() <= 6 * 1024 && !reason.contains(char::is_control));
             return "a refusal";
         }
         assert_eq!(told.encode(), sent, "one message has one encoding");
         match &told {
-            Told::Links(links) => {
+            FetchResponse::Links(links) => {
                 assert!(links.len() <= LINKS_MAX, "more links than are given at a time");
                 size(links.len())
             }
-            Told::Block(block) if block.body.is_empty() => "a block with nothing in it",
-            Told::Block(_) => "a block",
-            Told::End(_) => "the end",
+            FetchResponse::Block(block) if block.body.is_empty() => "a block with nothing in it",
+            FetchResponse::Block(_) => "a block",
+            FetchResponse::End(_) => "the end",
             _ => "a welcome",
         }
     });
@@ -59,8 +59,8 @@ fn reading(input: &[u8]) -> Outcome {
 fn reading_seeds() -> Vec<Seed> {
     let channel = || ChannelId::new("ch1").expect("a good name");
     let asks = [
-        ("ask-links", Ask::Links { channel: channel(), last: 9, count: 5 }),
-        ("ask-blocks", Ask::Blocks { channel: channel(), from: 5, count: 4 }),
+        ("ask-links", FetchRequest::Links { channel: channel(), last: 9, count: 5 }),
+        ("ask-blocks", FetchRequest::Blocks { channel: channel(), from: 5, count: 4 }),
     ];
     let link = Link { previous_hash: [1; 32], data_hash: [2; 32] };
     let given = FetchedBlock {
@@ -69,12 +69,12 @@ fn reading_seeds() -> Vec<Seed> {
         body: Bytes::from_static(&CHAIN[1][80..400]),
     };
     let told = [
-        ("told-welcome", Told::Welcome),
-        ("told-refused", Told::Refused("another group".into())),
-        ("told-no-links", Told::Links(Vec::new())),
-        ("told-links", Told::Links(vec![link; 3])),
-        ("told-block", Told::Block(given)),
-        ("told-end", Told::End(9)),
+        ("told-welcome", FetchResponse::Welcome),
+        ("told-refused", FetchResponse::Refused("another group".into())),
+        ("told-no-links", FetchResponse::Links(Vec::new())),
+        ("told-links", FetchResponse::Links(vec![link; 3])),
+        ("told-block", FetchResponse::Block(given)),
+        ("told-end", FetchResponse::End(9)),
     ];
     let seed = |name: &str, frame: Bytes| Seed::new(name, frame.slice(4..));
     let asks = asks.iter().map(|(name, message)| seed(name, message.encode()));

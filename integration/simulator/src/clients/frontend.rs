@@ -14,7 +14,7 @@ use block_store::body::read_body;
 use bytes::Bytes;
 use fabric_proto::block::{data_hash, is_config};
 use fabric_proto::common::{BlockData, BlockHeader};
-use frontend_client::body_search::{BodySearch, Silence, search};
+use frontend_client::body_search::{BodySearch, SourceTimings, search};
 use frontend_client::in_flight::{Answered, InFlight, RequestSender};
 use frontend_client::limits::WINDOW_BLOCKS_MAX;
 use frontend_client::link::Mailbox;
@@ -47,7 +47,7 @@ pub(crate) struct Frontend {
     tally: Tally<BlockPush>,
     /// The next block once it is certified, while its body is missing.
     certified: Option<(Certified<BlockPush>, BodySearch)>,
-    silence: Silence,
+    timings: SourceTimings,
     /// Configurations that it has seen come into force.
     pub sequence: u64,
     advanced_at: Time,
@@ -69,7 +69,7 @@ impl Frontend {
         let outboxes: Vec<_> = view.replicas().map(|_| Mailbox::default()).collect();
         let key = Arc::new(Key::frontend(id));
         let origin = RequestSender { view: view.clone(), frontend: id, key, session, session_window };
-        let (began, silence) = (Instant::now(), Silence::new(view.n()));
+        let (began, timings) = (Instant::now(), SourceTimings::new(view.n()));
         let mut requests = InFlight::new(origin, outboxes.clone(), Arc::default());
         view.replicas().for_each(|replica| requests.on_connected(replica, began));
         Self {
@@ -79,10 +79,10 @@ impl Frontend {
             outboxes,
             is_session_ended: false,
             breaks: (0, Time(0)),
-            blocks: PushedBlocks::new(1, (id, Bodies::Pushed), view.clone()),
+            blocks: PushedBlocks::new(1, id, Bodies::Pushed, view.clone()),
             tally: Tally::new(1, genesis),
             certified: None,
-            silence,
+            timings,
             sequence: 0,
             advanced_at: Time(0),
             view,
@@ -166,7 +166,7 @@ impl Frontend {
             let number = self.blocks.next();
             let pushed = self.blocks.of_next().map(|(replica, _)| replica).collect();
             body.on_traffic(&self.view, pushed, time, Default::default);
-            body.go_on(certified.voters, &mut self.silence, time, |source| {
+            body.go_on(certified.voters, &mut self.timings, time, |source| {
                 self.blocks.on_asked(source);
                 effects.push(Effect::Send(source, Frame::FetchBody(number)));
                 true
@@ -194,7 +194,7 @@ impl Frontend {
         if self.certified.is_none() {
             let certified = self.tally.count(self.blocks.of_next(), &judge, |_, _, _| {})?;
             let source = body_source(self.id(), number, &self.view);
-            self.certified = Some((certified, search(source, &self.silence, time)));
+            self.certified = Some((certified, search(source, &self.timings, time)));
         }
         let (certified, body) = self.certified.as_mut()?;
         let with_body = self.blocks.of_next().filter(|(_, push)| push.data_hash == certified.data_hash);
@@ -202,14 +202,14 @@ impl Frontend {
         for (replica, bytes) in bodies {
             if let Some(data) = read_body(&bytes).ok().filter(|data| data_hash(&data.data) == certified.data_hash) {
                 let (certified, body) = self.certified.take()?;
-                body.end(replica, &mut self.silence, time);
+                body.end(replica, &mut self.timings, time);
                 self.sequence += u64::from(is_config(&data.data));
                 self.blocks.advance(WINDOW_BLOCKS_MAX);
                 self.tally = Tally::new(number + 1, certified.header_hash(number));
                 return Some(certified);
             }
             self.blocks.drop_body(replica);
-            self.silence.skip(replica, time);
+            self.timings.skip(replica, time);
             body.on_wrong(replica, time);
         }
         None

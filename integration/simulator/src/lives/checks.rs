@@ -94,11 +94,13 @@ impl World {
         }
         let (Some(peer), Some(ledger)) = (self.peers.get(id), self.kept_up(place, id)) else { return false };
         let (newest, era) = (&peer.newest, &peer.newest.era);
-        let orders = || self.route(place, id).is_some_and(|route| self.standing((place, route.era.group.id())).votes);
+        let orders =
+            || self.route(place, id).is_some_and(|route| self.member_state((place, route.era.group.id())).votes);
         let is_back = |era: &Rc<Era>| {
             era.replica_at(place).is_none()
-                || self.standing((place, era.group.id())).votes
-                || !GroupReplies { view: era.group.view(), replies: &self.census(&era.group, id) }.can_readmit()
+                || self.member_state((place, era.group.id())).votes
+                || !GroupReplies { view: era.group.view(), replies: &self.collect_replies(&era.group, id) }
+                    .can_readmit()
         };
         ledger.certified().is_some_and(|block| block.tip == newest.tip)
             && (era.replica_at(place).is_none() || orders())
@@ -154,7 +156,7 @@ impl World {
                 world.peers.keys().filter_map(|id| world.route(place, id)).any(|it| it.era.group.id() == group)
             };
             let holds = |hosted_id| world.group_state(hosted_id).is_some_and(|state| state.holds_requests);
-            let is_lost = |group| (0..NODES).filter(|place| world.standing((*place, group)).votes).count() < 3;
+            let is_lost = |group| (0..NODES).filter(|place| world.member_state((*place, group)).votes).count() < 3;
             let is_asleep = world.histories.keys().all(|&group| {
                 let is_quiescent = |place| world.run_of((place, group)).is_none() || orders(place, group);
                 (0..NODES).all(is_quiescent) || is_lost(group) && (0..NODES).any(|place| holds((place, group)))

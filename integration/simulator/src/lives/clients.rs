@@ -92,8 +92,10 @@ impl World {
             if let Command::Envelopes { envelopes, .. } = &submission.command {
                 let of_others = envelopes.iter().filter(|_| submission.frontend_at != Some(hosted_id.0));
                 let digests: Vec<_> = of_others.map(|envelope| Envelope::digest_of(envelope)).collect();
-                let content = (request.digest(), &channel, Amount::one(request.bytes().len()));
-                self.dispatch(hosted_id, |dispatcher, now, exits| dispatcher.on_request(content, &digests, now, exits));
+                let (digest, amount) = (request.digest(), Amount::one(request.bytes().len()));
+                self.dispatch(hosted_id, |dispatcher, now, exits| {
+                    dispatcher.on_request(digest, &channel, amount, &digests, now, exits)
+                });
             }
             self.work(hosted_id, [Event::Request(request)].into());
         }

@@ -43,10 +43,10 @@ impl World {
         for place in (first..first + count).map(|place| place % NODES) {
             let takes = !self.is_faulty(place) && self.verdict(place, id).is_some_and(Verdict::takes_envelopes);
             let Some(route) = self.route(place, id).filter(|_| takes) else { continue };
-            let (hosted_id, from) =
-                ((place, route.era.group.id()), (Envelope::digest_of(envelope), Source(count as u64)));
+            let hosted_id = (place, route.era.group.id());
+            let (digest, source) = (Envelope::digest_of(envelope), Source(count as u64));
             let admitted = Admitted { route, envelope: envelope.clone(), call: self.begin_call(hosted_id) };
-            self.dispatch(hosted_id, |it, now, exits| it.on_client(admitted, from, now, exits));
+            self.dispatch(hosted_id, |it, now, exits| it.on_client(admitted, digest, source, now, exits));
         }
     }
 
@@ -75,7 +75,7 @@ impl World {
         if is_current && !self.does(hosted_id, Misconduct::Withhold) {
             self.count("envelopes forwarded");
             let digest = Envelope::digest_of(&admitted.envelope);
-            self.dispatch(hosted_id, |it, now, exits| it.on_forwarded(admitted, (digest, member), now, exits));
+            self.dispatch(hosted_id, |it, now, exits| it.on_forwarded(admitted, digest, member, now, exits));
         }
     }
 
@@ -93,7 +93,7 @@ impl World {
             true => Leader::Other { replica: leader, cooperates: true },
         };
         run.dispatcher.follow(leader, now, &mut exits);
-        run.dispatcher.on_progress((run.replica.delivered(), run.replica.highest_claimed_by_most(time)), now);
+        run.dispatcher.on_progress(run.replica.delivered(), run.replica.highest_claimed_by_most(time), now);
         work(&mut run.dispatcher, now, &mut exits);
         self.check_deadline(hosted_id, &exits);
         for Admitted { route, envelope, .. } in exits.submitted {

@@ -20,7 +20,7 @@ impl World {
     /// A member without its journal counts as faulty, so no other one lies beside it about the group of a new channel.
     pub(super) fn keep_within_tolerance(&mut self, era: &Era) {
         let group = era.group.id();
-        let has_forgotten = |place| !self.is_faulty(place) && !self.standing((place, group)).votes;
+        let has_forgotten = |place| !self.is_faulty(place) && !self.member_state((place, group)).votes;
         if self.histories.contains_key(&group) && era.members().any(has_forgotten) {
             self.faulty = None;
         }

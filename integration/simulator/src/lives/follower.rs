@@ -43,7 +43,7 @@ impl World {
         let source = *follower.turns.source(&sources)?;
         if let Some(end) = self.pull(place, source, &mut follower) {
             self.note(|| format!("{place} {id}: the turn of {source} ends before block {}: {end:?}", follower.next));
-            match follower.turns.on_end((ADDRESSES[source], sources.len()), follower.next, end) {
+            match follower.turns.on_end(ADDRESSES[source], sources.len(), follower.next, end) {
                 Next::Turn(pause) => {
                     (follower.turn_at, follower.block_at) = (self.now.after(pause), self.now.after(pause))
                 }

@@ -103,25 +103,24 @@ impl World {
     /// Brings a channel's flags up to the state, unless that has another chain.
     fn take_up(&mut self, hosted_id @ (place, group): HostedId, id: &ChannelId) -> Result<(), Cause> {
         let (ledger, base) = (self.ledger(place, id), self.nodes[place].disk.notes.base(group, id));
-        let stretch = self
+        let range = self
             .state(hosted_id)
             .filter(|it| it.rules.closings().base(id) >= base)
-            .and_then(|it| it.ordering.stretch(id));
-        let (Some(stretch), Some(channel)) = (stretch, self.hosted(hosted_id).and_then(|it| it.channels.get(id)))
-        else {
+            .and_then(|it| it.ordering.ordered_range(id));
+        let (Some(range), Some(channel)) = (range, self.hosted(hosted_id).and_then(|it| it.channels.get(id))) else {
             return Ok(());
         };
         let fits =
-            ledger.has(stretch.tip) || self.blocks.get(&stretch.tip.header_hash).is_some_and(|it| ledger.leads_to(it));
-        let stored = ledger.at(stretch.opened_at.number).map(|block| block.tip.header_hash);
-        if !takeover::continues(channel.era.founded_at, stretch.opened_at, stored) {
+            ledger.has(range.tip) || self.blocks.get(&range.tip.header_hash).is_some_and(|it| ledger.leads_to(it));
+        let stored = ledger.at(range.opened_at.number).map(|block| block.tip.header_hash);
+        if !takeover::continues(channel.era.founded_at, range.opened_at, stored) {
             return Err(Cause::OtherGenesis);
         }
         if !fits {
             return Err(Cause::OtherHistory);
         }
         if let Some(channel) = self.hosted_mut(hosted_id).and_then(|hosted| hosted.channels.get_mut(id)) {
-            (channel.is_open, channel.has_moved) = (true, channel.has_moved || stretch.is_moved);
+            (channel.is_open, channel.has_moved) = (true, channel.has_moved || range.is_moved);
         }
         Ok(())
     }
@@ -169,7 +168,7 @@ impl World {
         }
         let (mut ordering, mut outputs, mut noted) = (before.ordering.clone(), Vec::new(), Noted::default());
         for request in decision.requests.iter().map(Sealed::value) {
-            ordering.apply_noting(at, (request.id.client, &request.body), &mut outputs, &mut |channel, digest| {
+            ordering.apply_noting(at, request.id.client, &request.body, &mut outputs, &mut |channel, digest| {
                 noted.add(channel, digest);
             });
         }

@@ -65,14 +65,14 @@ impl World {
             self.next_number(),
             Life::new(self.quiescence_time, if place < NODES { Scope::Ordered } else { Scope::Frontend }),
         );
-        let (roles, groups, remembered, judges, signers, followers, destinations, fast_forwards) = Default::default();
+        let (roles, groups, remembered, monitors, signers, followers, destinations, fast_forwards) = Default::default();
         self.nodes[place].process = Some(Process {
             number,
             life,
             roles,
             groups,
             remembered,
-            judges,
+            monitors,
             signers,
             is_gathering: false,
             followers,

@@ -198,7 +198,7 @@ impl World {
             ChannelStep::Forget => {
                 if let Some(process) = self.process_mut(place) {
                     process.roles.remove(id);
-                    process.judges.remove(id);
+                    process.monitors.remove(id);
                 }
                 return Ok(Some(Input::Forgotten(id.clone())));
             }
@@ -220,14 +220,14 @@ impl World {
         let remembered = self.process(place).and_then(|process| process.remembered.get(&group).cloned());
         match (step, remembered) {
             (GroupStep::NoteBegun, _) => {
-                let (votes, disk) = (self.standing(hosted_id).votes, &mut self.nodes[place].disk);
+                let (votes, disk) = (self.member_state(hosted_id).votes, &mut self.nodes[place].disk);
                 disk.notes.add(Note::Begun(group));
                 disk.groups.entry(group).or_default().has_decided |= votes;
                 self.run_mut(hosted_id).into_iter().for_each(|run| run.is_noted = votes);
             }
             (GroupStep::Sleep { settled, is_on_call }, _) => self.sleep(hosted_id, settled, is_on_call),
             (GroupStep::Inquire, Some(era)) => {
-                let replies = self.census(&era.group, era.channel());
+                let replies = self.collect_replies(&era.group, era.channel());
                 if (GroupReplies { view: era.group.view(), replies: &replies }).can_readmit() {
                     self.tell_after(Duration::ZERO, place, Input::CanReadmit(group));
                 }
@@ -243,10 +243,10 @@ impl World {
 
     fn look_at_name(&self, hosted_id @ (place, group): HostedId, id: &ChannelId) -> Option<Input> {
         let rules = &self.state(hosted_id)?.rules;
-        let occupant = rules.stretch(id).map(|stretch| Occupant {
-            opened_at: stretch.opened_at,
-            has_blocks: stretch.tip != stretch.opened_at,
-            is_moved: stretch.is_moved,
+        let occupant = rules.ordered_range(id).map(|range| Occupant {
+            opened_at: range.opened_at,
+            has_blocks: range.tip != range.opened_at,
+            is_moved: range.is_moved,
         });
         let holds = |other| match self.hosted((other, group)).filter(|hosted| hosted.run.is_some()) {
             Some(hosted) if hosted.channels.contains_key(id) => Holders::Somebody,

@@ -6,7 +6,9 @@ use std::time::Duration;
 use channel_life::forks;
 use channel_life::life::Why;
 use channel_life::report::MemberReport;
-use channel_life::serving::{self, Consenter, Evidence, Follower, Group, Heights, Judge, Member, Presence, Verdict};
+use channel_life::serving::{
+    self, Consenter, Evidence, Follower, Group, Heights, Member, Presence, ServingMonitor, Verdict,
+};
 use fabric_proto::ChannelId;
 
 use super::follower::witnesses;
@@ -18,7 +20,7 @@ use crate::queue::Place;
 
 impl World {
     pub(super) fn verdict(&self, place: Place, id: &ChannelId) -> Option<&Verdict> {
-        self.process(place)?.judges.get(id).map(Judge::verdict)
+        self.process(place)?.monitors.get(id).map(ServingMonitor::verdict)
     }
 
     /// Every correct node that says "serving" after so long must get an envelope into a block that it can show to
@@ -104,9 +106,10 @@ impl World {
             Role::Failed => serving::Role::Failed(String::new()),
         };
         let evidence = Evidence { height: self.ledger(place, id).next, role };
-        let judge = self.process_mut(place)?.judges.entry(id.clone()).or_insert_with(|| Judge::joined(now));
-        let before = (judge.verdict().state(), judge.verdict().reason());
-        let verdict = judge.judge(now, &evidence);
+        let monitor =
+            self.process_mut(place)?.monitors.entry(id.clone()).or_insert_with(|| ServingMonitor::joined(now));
+        let before = (monitor.verdict().state(), monitor.verdict().reason());
+        let verdict = monitor.judge(now, &evidence);
         let (state, reason) = (verdict.state(), verdict.reason());
         if (state, reason) != before {
             self.note(|| format!("{place} {id}: {state} {reason:?}"));

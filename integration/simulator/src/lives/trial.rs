@@ -25,7 +25,7 @@ struct Part {
 }
 
 impl World {
-    pub(super) fn standing(&self, hosted_id @ (place, group): HostedId) -> MemberState {
+    pub(super) fn member_state(&self, hosted_id @ (place, group): HostedId) -> MemberState {
         let (disk, replica) = (&self.nodes[place].disk, self.run_of(hosted_id).map(|run| &run.replica));
         // All settings here are plain ones, so the id is the plain id.
         if disk.fenced.contains(&group) {
@@ -39,18 +39,18 @@ impl World {
         }
     }
 
-    pub(super) fn census(&self, group: &OrderingGroup, id: &ChannelId) -> Vec<Reply> {
+    pub(super) fn collect_replies(&self, group: &OrderingGroup, id: &ChannelId) -> Vec<Reply> {
         let reply = |place: Place| {
-            let standing = match self.false_claim(place, group) {
+            let member_state = match self.false_claim(place, group) {
                 Some(is_well) => {
                     MemberState { has_begun: true, votes: is_well, holds_channel: is_well, is_on_call: is_well }
                 }
                 None => MemberState {
                     holds_channel: self.kept_up(place, id).is_some(),
-                    ..self.standing((place, group.id()))
+                    ..self.member_state((place, group.id()))
                 },
             };
-            self.process(place).map_or(Reply::None, |_| Reply::MemberState(standing))
+            self.process(place).map_or(Reply::None, |_| Reply::MemberState(member_state))
         };
         group.consenters().iter().map(|consenter| reply(consenter.id as Place - 1)).collect()
     }
@@ -64,13 +64,13 @@ impl World {
     /// Refuses a new channel whose group has begun before, and has lost too many journals.
     pub(super) fn check_first_group(&self, place: Place, join: &Rc<Block>) -> Result<(), String> {
         let (group, id) = (&join.era.group, join.era.channel());
-        let ours = self.standing((place, group.id()));
+        let ours = self.member_state((place, group.id()));
         let has_left = self.nodes[place].disk.left.get(id).is_some_and(|left| left.has_chain(join.tip.header_hash));
         let first = FirstGroup { ours, is_fenced: self.nodes[place].disk.fenced.contains(&group.plain_id()), has_left };
         if join.tip.number > 0 || !first.needs_inquiry(&join.era.config, self.date())? {
             return Ok(());
         }
-        GroupReplies { view: group.view(), replies: &self.census(group, id) }
+        GroupReplies { view: group.view(), replies: &self.collect_replies(group, id) }
             .check_join(&join.era.config, ours.votes, self.date())
             .map_err(|refusal| refusal.to_string())
     }
@@ -78,10 +78,10 @@ impl World {
     /// Has the group that an update leads to show that it can decide.
     pub(super) fn try_move(&mut self, current: &Era, next: &ChannelConfig) -> Result<(), String> {
         let (id, group) = (current.channel(), current.group.coming(next).map_err(|error| error.to_string())?);
-        let replies = self.census(&group, id);
-        let census = GroupReplies { view: group.view(), replies: &replies };
-        census.check_move(&current.config, next, self.date()).map_err(|refusal| refusal.to_string())?;
-        let founders = census.may_be_new().then(|| trial::founders(&current.config, next));
+        let replies = self.collect_replies(&group, id);
+        let group_replies = GroupReplies { view: group.view(), replies: &replies };
+        group_replies.check_move(&current.config, next, self.date()).map_err(|refusal| refusal.to_string())?;
+        let founders = group_replies.may_be_new().then(|| trial::founders(&current.config, next));
         let mut begin = |place: Place| {
             let (hosted_id, process) = ((place, group.id()), self.kept_up(place, id).and(self.process(place))?.number);
             (!self.nodes[place].disk.fenced.contains(&group.plain_id())).then_some(())?;

@@ -75,7 +75,7 @@ impl World {
             }
             Err(unusable) => {
                 ensure!(unusable == Unusable::Empty, "its disk is sound, and its journal is unusable: {unusable:?}");
-                let journal = past::begin_anew((&disk, group, options), (&store, newest), &unusable, |_, _| {})?;
+                let journal = past::begin_anew(&disk, group, options, &store, newest, &unusable, |_, _| {})?;
                 (journal, recovered.finish_silent(self.random.u64(..), &mut said))
             }
         };

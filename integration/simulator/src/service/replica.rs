@@ -272,7 +272,7 @@ impl World {
         if let Some(process) = process.filter(|_| self.now >= work.reading_due) {
             work.reading_due = self.now.after(UNORDERED_READING_PAUSE);
             let (micros, nonce) = (node.claimed_micros(self.now), [self.random.u8(..); 32]);
-            bodies.push(Reading::sign(group, (*me, process.folder), micros, nonce, &signer(key_of(*place).0)).encode());
+            bodies.push(Reading::sign(group, *me, process.folder, micros, nonce, &signer(key_of(*place).0)).encode());
         }
         let delivered = replica.delivered();
         let waits = replica.is_silent() && std::mem::replace(&mut work.no_op_after, delivered) < delivered;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use block_store::fetch::{FetchedBlock, Told};
+use block_store::fetch::{FetchResponse, FetchedBlock};
 use bytes::Bytes;
 use fabric_proto::block::data_hash;
 use fabric_proto::common::{Block, BlockData, BlockMetadata, MetadataSignature};
@@ -112,11 +112,11 @@ impl Lies {
     }
 
     /// What a member tells another one.
-    pub fn bend_told(&mut self, told: Told) -> Option<Told> {
+    pub fn bend_told(&mut self, told: FetchResponse) -> Option<FetchResponse> {
         match told {
-            Told::Links(mut links) => {
+            FetchResponse::Links(mut links) => {
                 if self.is_honest() || links.is_empty() {
-                    return Some(Told::Links(links));
+                    return Some(FetchResponse::Links(links));
                 }
                 let at = self.random.usize(..links.len());
                 match self.kind {
@@ -128,11 +128,11 @@ impl Lies {
                     Lie::NoSignatures => links.clear(),
                     Lie::First | Lie::TooManySignatures | Lie::OtherValue => {}
                 }
-                Some(Told::Links(links))
+                Some(FetchResponse::Links(links))
             }
-            Told::Block(block) if !self.is_honest() => self.bend_given(block).map(Told::Block),
-            Told::End(next) if self.honest == 0 && self.kind == Lie::Later && self.random.u8(..4) == 0 => {
-                Some(Told::End(next + 1))
+            FetchResponse::Block(block) if !self.is_honest() => self.bend_given(block).map(FetchResponse::Block),
+            FetchResponse::End(next) if self.honest == 0 && self.kind == Lie::Later && self.random.u8(..4) == 0 => {
+                Some(FetchResponse::End(next + 1))
             }
             told => Some(told),
         }

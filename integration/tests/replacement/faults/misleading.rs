@@ -15,7 +15,7 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 
 use anyhow::Context as _;
-use block_store::fetch::Told;
+use block_store::fetch::FetchResponse;
 use bytes::Bytes;
 use fabric_proto::common::Envelope;
 use fabric_proto::orderer::DeliverResponse;
@@ -186,7 +186,7 @@ where
     let telling = async {
         let (mut reader, mut writer) = (FrameReader::new(source, FRAME_BYTES_MAX), FrameWriter::new(visitor));
         while let Some(frame) = reader.read_frame().await? {
-            if let Some(told) = lies.bend(Told::decode(frame)?, Lies::bend_told) {
+            if let Some(told) = lies.bend(FetchResponse::decode(frame)?, Lies::bend_told) {
                 writer.write_frame(told.encode()).await?;
                 writer.flush().await?;
             }

@@ -130,7 +130,7 @@ impl Application for Hosted {
         self.reading_due = Instant::now() + UNORDERED_READING_PAUSE;
         let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
         let (group, micros) = (self.membership.view().group(), since.as_micros() as u64);
-        let reading = |nonce| Reading::sign(group, (self.me, self.folder), micros, nonce, &*self.key.0).encode();
+        let reading = |nonce| Reading::sign(group, self.me, self.folder, micros, nonce, &*self.key.0).encode();
         random().map(reading).into_iter().collect()
     }
 }

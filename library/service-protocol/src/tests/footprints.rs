@@ -44,7 +44,7 @@ fn trail(stamp: &'static str, nonces: &[u8]) -> RecentFootprints {
     let (image, group, key) = (server.image(), membership().view().group(), Key(0));
     server.restore(image, &mut Messages::new()).unwrap();
     for (instance, nonce) in (1..).zip(nonces) {
-        let reading = Reading::sign(group, (ReplicaId(0), key.folder()), 1, [*nonce; 32], &key);
+        let reading = Reading::sign(group, ReplicaId(0), key.folder(), 1, [*nonce; 32], &key);
         let requests = [request(Client::Replica(ReplicaId(0)), reading.encode())];
         server.deliver(0, InstanceId(instance), &requests, &mut Messages::new());
         trail.note(server.footprint().unwrap());

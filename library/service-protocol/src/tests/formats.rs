@@ -46,7 +46,7 @@ fn commands() -> Vec<(Client, Bytes)> {
         let member = ReplicaId(id.into());
         (
             Client::Replica(member),
-            Reading::sign(group, (member, Key(id).folder()), 1000 + u64::from(id), [id; 32], &Key(id)).encode(),
+            Reading::sign(group, member, Key(id).folder(), 1000 + u64::from(id), [id; 32], &Key(id)).encode(),
         )
     };
     let operations = vec![Operation::Execute(text("a")), Operation::Query(text("b")), change_to(membership())];

@@ -114,7 +114,8 @@ fn call(name: usize, number: u64, repeated_since: Option<u64>, operation: &'stat
 pub(super) fn reading(member: u8, micros: u64) -> Request {
     let reading = Reading::sign(
         membership().view().group(),
-        (ReplicaId(member.into()), Key(member).folder()),
+        ReplicaId(member.into()),
+        Key(member).folder(),
         micros,
         [0; 32],
         &Key(member),
@@ -229,7 +230,7 @@ fn nobody_speaks_for_another_client_or_another_clock() {
     assert_eq!(check(&call_of(&Key(7), 1, 1, None, Vec::new())), Err(Invalid::NotAdmitted));
     assert_eq!(check(&call_of(&Key(3), 1, 1, None, Vec::new())), Err(Invalid::NotAdmitted), "a member");
     assert_eq!(check(&reading(0, 1)), Ok(()));
-    let forged = Reading::sign(membership().view().group(), (ReplicaId(0), Key(0).folder()), 1, [0; 32], &Key(3));
+    let forged = Reading::sign(membership().view().group(), ReplicaId(0), Key(0).folder(), 1, [0; 32], &Key(3));
     assert_eq!(check(&Request { body: forged.encode(), ..reading(0, 1) }), Err(Invalid::Signature));
     let resubmitted = request(Client::Replica(ReplicaId(3)), good.body);
     assert_eq!((check(&resubmitted), Member::new().deliver(1, &[resubmitted])), (Ok(()), Vec::new()));

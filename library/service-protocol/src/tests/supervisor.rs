@@ -53,7 +53,7 @@ fn a_member_votes_at_once_only_with_the_folder_that_it_had_before_the_change_and
     assert!(is_new(2, of(2), &[reading(2, 5)]));
     assert!(!is_new(3, of(3), &[reading(3, 5)]), "it is no member");
 
-    let after_loss = Reading::sign(membership().view().group(), (ReplicaId(2), other), 6, [0; 32], &Key(2));
+    let after_loss = Reading::sign(membership().view().group(), ReplicaId(2), other, 6, [0; 32], &Key(2));
     let replayed = [request(Client::Replica(ReplicaId(2)), after_loss.encode()), reading(2, 5)];
     assert!(is_new(2, Folder::new(other), &replayed), "an old reading does not bring back an old folder");
 }

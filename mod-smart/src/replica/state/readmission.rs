@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crate::id::{InstanceId, Regency, ReplicaId, Time};
 use crate::message::Message;
 use crate::quorum::{View, Voters};
-use crate::record::{Record, Silence, Until};
+use crate::record::{ReadmissionProgress, Record, Until};
 
 /// What the host knows, from outside the replica's journal, about whether the group is new. Keeps a group whose
 /// journals are lost from starting over.
@@ -71,7 +71,7 @@ pub(crate) struct Grant {
 /// The state of a replica that started with an empty disk, and may not vote yet.
 #[derive(Debug)]
 pub(crate) struct Silent {
-    pub(crate) silence: Silence,
+    pub(crate) silence: ReadmissionProgress,
     /// The instance and regency to pass before voting again, as computed before the last restart. They are still valid.
     known: Option<Until>,
     pub(crate) answers: BTreeMap<ReplicaId, Answered>,
@@ -91,7 +91,7 @@ pub(crate) struct Answered {
 impl Readmission {
     /// Restores the state from the journal.
     pub(crate) fn recover(
-        silence: Option<Silence>,
+        silence: Option<ReadmissionProgress>,
         was_silent: bool,
         has_past: bool,
         founding: Founding,

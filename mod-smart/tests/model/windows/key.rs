@@ -39,7 +39,7 @@ fn forget(model: &Windows, state: &State) -> State {
     let left = (0..model.regencies).take_while(|&regency| state.is_left(regency)).count() as u8;
     for (epoch, instance) in (0..left).flat_map(|epoch| (1..=model.instances).map(move |instance| (epoch, instance))) {
         key.bound.put(epoch, instance, false);
-        forget_votes(model, state, &mut key, (epoch, instance), left);
+        forget_votes(model, state, &mut key, epoch, instance, left);
     }
     if !model.looks_at_blocks() && model.rules == Rules::ALL {
         forget_delivered(model, state, &mut key);
@@ -49,7 +49,7 @@ fn forget(model: &Windows, state: &State) -> State {
 
 /// What remains of votes in an epoch that all have left: the decision, and the certificates that can still be shown.
 /// Whoever has passed a decided instance may as well have accepted it.
-fn forget_votes(model: &Windows, state: &State, key: &mut State, (epoch, instance): (u8, u8), left: u8) {
+fn forget_votes(model: &Windows, state: &State, key: &mut State, epoch: u8, instance: u8, left: u8) {
     let all_synced = key.synced[..usize::from(model.regencies)].iter().all(|&synced| synced);
     let is_decided = model.view.is_quorum(voters(state, true, |me| me.held.has(epoch, instance)));
     let holds = |me: Replica| {

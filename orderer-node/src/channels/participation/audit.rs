@@ -51,10 +51,10 @@ async fn on_request(State(auditor): State<Auditor>, mut request: Request, next: 
     let mut entry = Entry::new(EventSource::Osnadmin, action);
     entry.channel = channel.map(Text::name);
     let certificate = request.extensions().get::<ClientCertificate>().map(|certificate| &certificate.0[..]);
-    let standing = if certificate.is_some() { AuditLogKind::Administrator } else { AuditLogKind::Other };
+    let log_kind = if certificate.is_some() { AuditLogKind::Administrator } else { AuditLogKind::Other };
     let caller = |visitor: &Visitor| Arc::new(Caller::over_tls(visitor.peer, certificate, true));
     entry.caller = request.extensions().get::<Visitor>().map(caller);
-    let call = auditor.log.begin(standing, entry);
+    let call = auditor.log.begin(log_kind, entry);
     request.extensions_mut().insert(auditor);
     http::answer(call, request, next).await
 }

@@ -30,7 +30,7 @@ pub(crate) async fn tick(weak: Weak<Registrar>, quiescence_time: Duration) {
         let states: Vec<_> = running.into_iter().map(|hosted| registrar.state_of(&hosted)).collect();
         for state in &states {
             if registrar.table.rejoins().note_progress(state)
-                && registrar.hosting.standing(state.id).is_ok_and(|it| !it.votes)
+                && registrar.hosting.member_state(state.id).is_ok_and(|it| !it.votes)
             {
                 spawn(Arc::clone(&registrar).can_readmit(state.id));
             }
@@ -103,7 +103,7 @@ impl Registrar {
     async fn can_readmit(self: Arc<Self>, id: GroupId) -> bool {
         let Some(span) = self.table.rejoins().span(id) else { return false };
         let Ok(group) = self.hosting.former_group(&span) else { return false };
-        let replies = self.census(&group, span.config.channel_id()).await;
+        let replies = self.collect_replies(&group, span.config.channel_id()).await;
         let can_readmit = GroupReplies { view: group.view(), replies: &replies }.can_readmit();
         if !can_readmit {
             self.table.rejoins().note_answer(id, false);

@@ -16,10 +16,10 @@ impl Performer<'_> {
     pub(super) fn look_at_name(&self, id: &ChannelId, group: GroupId) -> Option<Input> {
         let hosted = self.registrar.hosting.find(group)?;
         let rules = hosted.group.sessions.validator.rules();
-        let occupant = rules.stretch(id).map(|stretch| Occupant {
-            opened_at: stretch.opened_at,
-            has_blocks: stretch.tip != stretch.opened_at,
-            is_moved: stretch.is_moved,
+        let occupant = rules.ordered_range(id).map(|range| Occupant {
+            opened_at: range.opened_at,
+            has_blocks: range.tip != range.opened_at,
+            is_moved: range.is_moved,
         });
         let others = hosted.presences().into_iter().filter(|(member, _)| *member != hosted.me);
         let holders = Holders::among(others.map(|(_, presence)| presence), id);

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
 use block_store::group::OrderingGroup;
-use channel_life::recovery::{Testimony, may_be_restored, needs_journal};
+use channel_life::recovery::{VotingReport, may_be_restored, needs_journal};
 use fabric_channel::{ChannelConfig, consenter_set, name_consenters};
 use fabric_proto::ChannelId;
 use fabric_proto::common::Status;
@@ -328,7 +328,7 @@ async fn check_votes(
         // Ask again, and keep the earlier answer of an orderer that gives no clear one now: silence does not withdraw a
         // report of missing votes.
         for (before, now) in heard.iter_mut().zip(ask_about_votes(group, &sources).await) {
-            if now.1 != Testimony::Unclear {
+            if now.1 != VotingReport::Unclear {
                 *before = now;
             }
         }
@@ -347,15 +347,15 @@ async fn check_votes(
 
 /// Summarises for the operator what the orderers said about their votes. Reports of missing votes become a warning,
 /// because they may be true although they were too few to stop the restore.
-fn describe_votes(heard: &[(&str, Testimony)]) -> String {
+fn describe_votes(heard: &[(&str, VotingReport)]) -> String {
     let complaints = heard.iter().filter_map(|(source, said)| match said {
-        Testimony::DoesNotVote => Some(format!("{source} says that it does not vote")),
-        Testimony::TooFewVote => Some(format!("{source} says that too few consenters vote")),
-        Testimony::NoComplaint | Testimony::Unclear => None,
+        VotingReport::DoesNotVote => Some(format!("{source} says that it does not vote")),
+        VotingReport::TooFewVote => Some(format!("{source} says that too few consenters vote")),
+        VotingReport::NoComplaint | VotingReport::Unclear => None,
     });
     let doubt = match complaints.reduce(|all, next| format!("{all}, and {next}")) {
         Some(complaints) => complaints,
-        None if heard.iter().any(|(_, said)| *said == Testimony::NoComplaint) => {
+        None if heard.iter().any(|(_, said)| *said == VotingReport::NoComplaint) => {
             return "the others report no lack of votes".to_owned();
         }
         None => "no orderer tells whether the others vote".to_owned(),
@@ -365,11 +365,11 @@ fn describe_votes(heard: &[(&str, Testimony)]) -> String {
 
 /// Asks each source whether it votes. The answers are in the order of the sources, each with the member at whose
 /// address it was given.
-async fn ask_about_votes(group: &OrderingGroup, sources: &[Source]) -> Vec<(Option<ReplicaId>, Testimony)> {
+async fn ask_about_votes(group: &OrderingGroup, sources: &[Source]) -> Vec<(Option<ReplicaId>, VotingReport)> {
     let ask = async |source: &Source| {
         let is_there = |member: &ReplicaId| group.consenter(*member).is_some_and(|it| it.address() == source.name());
-        let said = tokio::time::timeout(ANSWER_TIMEOUT, source.testimony()).await;
-        (group.view().replicas().find(is_there), said.ok().and_then(Result::ok).unwrap_or(Testimony::Unclear))
+        let said = tokio::time::timeout(ANSWER_TIMEOUT, source.voting_report()).await;
+        (group.view().replicas().find(is_there), said.ok().and_then(Result::ok).unwrap_or(VotingReport::Unclear))
     };
     join_all(sources.iter().map(ask)).await
 }
@@ -389,11 +389,12 @@ mod tests {
 
     #[test]
     fn a_complaint_that_does_not_stop_a_restore_is_a_warning_with_its_source() {
-        let beside_content = |said| describe_votes(&[("content:7050", Testimony::NoComplaint), ("other:7050", said)]);
-        for line in [Testimony::DoesNotVote, Testimony::TooFewVote].map(beside_content) {
+        let beside_content =
+            |said| describe_votes(&[("content:7050", VotingReport::NoComplaint), ("other:7050", said)]);
+        for line in [VotingReport::DoesNotVote, VotingReport::TooFewVote].map(beside_content) {
             assert!(line.starts_with("WARNING: other:7050 says") && !line.contains("content:7050"), "{line}");
         }
-        assert!(beside_content(Testimony::Unclear).starts_with("the others report no lack of votes"));
-        assert!(describe_votes(&[("other:7050", Testimony::Unclear)]).starts_with("WARNING: no orderer tells"));
+        assert!(beside_content(VotingReport::Unclear).starts_with("the others report no lack of votes"));
+        assert!(describe_votes(&[("other:7050", VotingReport::Unclear)]).starts_with("WARNING: no orderer tells"));
     }
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use block_store::fetch::{Ask, LINKS_MAX, Told};
+use block_store::fetch::{FetchRequest, FetchResponse, LINKS_MAX};
 use block_store::ledger::{Ledger, Missing, Tip};
 use channel_life::metadata_votes::MetadataVotes;
 use fabric_proto::ChannelId;
@@ -193,10 +193,10 @@ impl ChannelCatchUp {
     async fn link(&mut self, from: u64, top: Tip) -> Result<Option<Section>, Fault> {
         let mut section = Section::new(from, top);
         self.choice.turn_to(Wanted::Links);
-        while let Some(wanted) = section.wanted() {
+        while let Some((last, count)) = section.wanted() {
             self.choose_source().await;
             let since = Instant::now();
-            let asked = self.ask_links(&mut section, wanted).await;
+            let asked = self.ask_links(&mut section, last, count).await;
             self.choice.on_timed(self.source, since.elapsed());
             if let Err(failure) = asked {
                 self.leave(failure)?;
@@ -208,10 +208,10 @@ impl ChannelCatchUp {
         Ok(Some(section))
     }
 
-    async fn ask_links(&mut self, section: &mut Section, (last, count): (u64, u64)) -> Result<(), Failure> {
+    async fn ask_links(&mut self, section: &mut Section, last: u64, count: u64) -> Result<(), Failure> {
         let (until, count) = (Instant::now() + self.answer_timeout, count.min(LINKS_MAX as u64) as usize);
-        self.ask(&Ask::Links { channel: self.channel.clone(), last, count: count as u16 }).await?;
-        let Told::Links(links) = self.next(until).await? else { return Err(out_of_place()) };
+        self.ask(&FetchRequest::Links { channel: self.channel.clone(), last, count: count as u16 }).await?;
+        let FetchResponse::Links(links) = self.next(until).await? else { return Err(out_of_place()) };
         for link in links.iter().take(count) {
             section
                 .push(link)
@@ -223,7 +223,7 @@ impl ChannelCatchUp {
     }
 
     /// Sends a request to the currently chosen node, connecting first if necessary.
-    async fn ask(&mut self, ask: &Ask) -> Result<(), Failure> {
+    async fn ask(&mut self, ask: &FetchRequest) -> Result<(), Failure> {
         let (source, group) = (&self.shared.sources[self.source], self.shared.group.id());
         let asking = async {
             let reading = match &mut self.reading {
@@ -245,7 +245,7 @@ impl ChannelCatchUp {
         }
     }
 
-    async fn next(&mut self, until: Instant) -> Result<Told, Failure> {
+    async fn next(&mut self, until: Instant) -> Result<FetchResponse, Failure> {
         let Some(reading) = &mut self.reading else { return Err(Failure::Away(ReadingError::Closed)) };
         match timeout_at(until, reading.next()).await {
             Ok(told) => told.map_err(Failure::Away),

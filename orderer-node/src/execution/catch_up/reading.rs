@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use block_store::fetch::{Ask, Told};
+use block_store::fetch::{FetchRequest, FetchResponse};
 use bytes::Bytes;
 use frontend_shim::links::frame::{Read, ToNode, VERSION};
 use mod_smart::GroupId;
@@ -40,22 +40,22 @@ impl SourceConnection {
         let mut reading =
             Self { reader: FrameReader::new(reading, HELLO_FRAME_BYTES_MAX), writer: FrameWriter::new(writing) };
         reading.send(ToNode::Read(Read { version: VERSION, group }).encode()).await?;
-        let Told::Welcome = reading.next().await? else {
+        let FetchResponse::Welcome = reading.next().await? else {
             return Err(ReadingError::Garbage("a message before the welcome".to_owned()));
         };
         reading.reader.allow(FRAME_BYTES_MAX);
         Ok(reading)
     }
 
-    pub(super) async fn ask(&mut self, ask: &Ask) -> Result<(), ReadingError> {
+    pub(super) async fn ask(&mut self, ask: &FetchRequest) -> Result<(), ReadingError> {
         self.send(ask.encode()).await
     }
 
     /// The source's next message. Cancel-safe.
-    pub(super) async fn next(&mut self) -> Result<Told, ReadingError> {
+    pub(super) async fn next(&mut self) -> Result<FetchResponse, ReadingError> {
         let frame = self.reader.read_frame().await?.ok_or(ReadingError::Closed)?;
-        match Told::decode(frame)? {
-            Told::Refused(reason) => Err(ReadingError::Refused(reason)),
+        match FetchResponse::decode(frame)? {
+            FetchResponse::Refused(reason) => Err(ReadingError::Refused(reason)),
             told => Ok(told),
         }
     }
@@ -65,7 +65,7 @@ impl SourceConnection {
         &mut self,
         silence_max: Duration,
         time_max: Duration,
-    ) -> Option<Result<Told, ReadingError>> {
+    ) -> Option<Result<FetchResponse, ReadingError>> {
         let until = Instant::now() + time_max;
         loop {
             let arrived = self.reader.arrived_bytes();
@@ -114,10 +114,10 @@ mod tests {
     async fn a_message_is_waited_for_while_it_arrives_but_not_for_ever() {
         for (time_max, arrives) in [(120, true), (5, false)] {
             let (ours, mut theirs) = tokio::io::duplex(1000);
-            theirs.write_all(&Told::Welcome.encode()).await.unwrap();
+            theirs.write_all(&FetchResponse::Welcome.encode()).await.unwrap();
             let mut reading = SourceConnection::begin(Box::new(ours), GroupId([1; 32])).await.unwrap();
             let dripping = async {
-                for byte in Told::End(7).encode() {
+                for byte in FetchResponse::End(7).encode() {
                     tokio::time::sleep(Duration::from_secs(1)).await;
                     theirs.write_u8(byte).await.unwrap();
                 }

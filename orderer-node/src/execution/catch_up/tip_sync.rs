@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use block_store::body::read_body;
 use block_store::certificate::{CertificateVerifier, Verdict};
-use block_store::fetch::{Ask, BLOCKS_MAX, FetchedBlock, Told};
+use block_store::fetch::{BLOCKS_MAX, FetchRequest, FetchResponse, FetchedBlock};
 use block_store::ledger::Ledger;
 use block_store::verified_chain::{VerifiedBlock, VerifiedChain};
 use fabric_channel::ChannelConfig;
@@ -99,13 +99,13 @@ impl BlockCatchUp {
         let mut chain = on_blocking_thread(ledger, |ledger| Ok(VerifiedChain::below(ledger, ledger.height())?)).await?;
         loop {
             let from = chain.next();
-            reading.ask(&Ask::Blocks { channel: channel.clone(), from, count: BLOCKS_MAX as u16 }).await?;
+            reading.ask(&FetchRequest::Blocks { channel: channel.clone(), from, count: BLOCKS_MAX as u16 }).await?;
             loop {
                 // Keep waiting as long as bytes arrive. If a slow member were taken for absent, the others could open
                 // the channel without a block that it holds and that peers already have.
                 let told = reading.next_within(answer_timeout, self.shared.limits.answer_timeout_max).await;
                 match told.ok_or(NoAnswer::Late)?? {
-                    Told::Block(given) if given.number == chain.next() => {
+                    FetchResponse::Block(given) if given.number == chain.next() => {
                         let block = match self.verify_later(channel, &chain, &given) {
                             Ok(Some(block)) => block,
                             Ok(None) => return Ok(()),
@@ -120,11 +120,11 @@ impl BlockCatchUp {
                         configs.extend(stored.config().cloned());
                         chain.advance(stored);
                     }
-                    Told::End(_) if chain.next() == from => {
+                    FetchResponse::End(_) if chain.next() == from => {
                         reading.close().await;
                         return Ok(());
                     }
-                    Told::End(_) => break,
+                    FetchResponse::End(_) => break,
                     _ => return Err(NoAnswer::OutOfPlace),
                 }
             }

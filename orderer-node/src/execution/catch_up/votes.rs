@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use block_store::fetch::{Ask, BLOCKS_MAX, Told};
+use block_store::fetch::{BLOCKS_MAX, FetchRequest, FetchResponse};
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
@@ -60,9 +60,9 @@ impl MetadataQuery<'_> {
         while let Some(from) = self.first_unclear(blocks) {
             blocks.start = from;
             let count = (blocks.end - from).min(BLOCKS_MAX as u64) as u16;
-            let ask = Ask::Blocks { channel: self.store.channel.clone(), from, count };
+            let ask = FetchRequest::Blocks { channel: self.store.channel.clone(), from, count };
             timeout(self.answer_timeout, reading.ask(&ask)).await.ok()?.ok()?;
-            while let Told::Block(given) = timeout(self.answer_timeout, reading.next()).await.ok()?.ok()? {
+            while let FetchResponse::Block(given) = timeout(self.answer_timeout, reading.next()).await.ok()?.ok()? {
                 if given.number != blocks.start || blocks.start == blocks.end {
                     return None;
                 }

@@ -15,7 +15,7 @@ fn scalar(number: u32) -> Scalar {
 }
 
 /// Signs as if `key` were `secret B` and `r` were `nonce B`.
-fn sign(key: &[u8; 32], secret: Scalar, (r, nonce): ([u8; 32], Scalar), message: &[u8]) -> Signature {
+fn sign(key: &[u8; 32], secret: Scalar, r: [u8; 32], nonce: Scalar, message: &[u8]) -> Signature {
     let k = Scalar::decode_reduce(&Sha512::digest([&r, key, message].concat()));
     Signature([r, (nonce + k * secret).encode()].concat().try_into().unwrap())
 }
@@ -77,14 +77,14 @@ fn s_must_be_reduced_and_r_must_be_the_very_bytes() {
     let (secret, nonce) = (scalar(0), scalar(1));
     let key = Point::mulgen(&secret).encode();
     let prepared = prepare(&key);
-    let holds = |r, nonce| verdict((&key, &prepared), b"vote", &sign(&key, secret, (r, nonce), b"vote"));
+    let holds = |r, nonce| verdict((&key, &prepared), b"vote", &sign(&key, secret, r, nonce, b"vote"));
     for (at, small) in torsion().into_iter().enumerate() {
         // The equation with the cofactor holds for all of these.
         assert_eq!(holds((Point::mulgen(&nonce) + small).encode(), nonce), at == 0);
         assert_eq!(holds(small.encode(), Scalar::ZERO), at == 0);
     }
     assert!(misspelled().into_iter().all(|r| !holds(r, Scalar::ZERO)));
-    let mut signature = sign(&key, secret, (Point::mulgen(&nonce).encode(), nonce), b"vote");
+    let mut signature = sign(&key, secret, Point::mulgen(&nonce).encode(), nonce, b"vote");
     for _ in 0..15 {
         // Adds the order, as the largest scalar and a carry.
         let mut carry = 1;
@@ -105,7 +105,7 @@ fn unusual_keys_are_left_to_the_library_however_often_they_sign() {
     for (key, secret) in unusual {
         (0..SIGNATURES_BEFORE_LARGE_TABLE).for_each(|_| verifier.keys.count(&key));
         for message in 0..16 {
-            let signature = sign(&key, secret, (Point::mulgen(&nonce).encode(), nonce), &[message]);
+            let signature = sign(&key, secret, Point::mulgen(&nonce).encode(), nonce, &[message]);
             let is_good = verifier.verify(&key, &[message], &signature);
             assert_eq!(is_good, verify_by_library(&key, &[message], &signature));
             accepted += usize::from(is_good);

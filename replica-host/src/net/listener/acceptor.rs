@@ -19,7 +19,7 @@ pub struct Accepted {
     /// holds the key of the first; nothing else has been checked.
     pub certificates: Vec<CertificateDer<'static>>,
     /// The rank that the peer's certificate gave it: member, client or stranger.
-    pub standing: Priority,
+    pub priority: Priority,
 }
 
 /// A function that ranks the owner of a client certificate as member, client or stranger.

@@ -131,7 +131,7 @@ fn pass_plain(stream: TcpStream, peer: SocketAddr, shared: &Shared) {
     let Some(acceptor) = &shared.acceptors.grpc else { return reject_unserved(peer, shared) };
     let certificates = Vec::new();
     let Some((place, priority)) = enter(acceptor, peer, &certificates, shared) else { return };
-    pass(acceptor, Accepted { socket: Socket::plain(stream, place), peer, certificates, standing: priority }, shared);
+    pass(acceptor, Accepted { socket: Socket::plain(stream, place), peer, certificates, priority }, shared);
 }
 
 fn pass_tls(stream: TlsStream<TcpStream>, peer: SocketAddr, shared: &Shared) {
@@ -150,7 +150,7 @@ fn pass_tls(stream: TlsStream<TcpStream>, peer: SocketAddr, shared: &Shared) {
     }
     let certificates: Vec<_> = certificates.iter().map(|certificate| certificate.clone().into_owned()).collect();
     let Some((place, priority)) = enter(acceptor, peer, &certificates, shared) else { return };
-    pass(acceptor, Accepted { socket: Socket::tls(stream, place), peer, certificates, standing: priority }, shared);
+    pass(acceptor, Accepted { socket: Socket::tls(stream, place), peer, certificates, priority }, shared);
 }
 
 /// Asks the acceptor to admit a connection, and counts an eviction or a refusal. Returns the connection's slot and the

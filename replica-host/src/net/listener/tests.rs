@@ -278,7 +278,7 @@ async fn strangers_take_no_place_from_frontends_nor_from_members() {
         let connection = world.dial(Some(identity), ALPN_FRONTEND).await.unwrap();
         let accepted = loop {
             let accepted = next(&mut world.frontend).await;
-            if accepted.standing > Priority::Stranger {
+            if accepted.priority > Priority::Stranger {
                 break accepted;
             }
             strangers.push(accepted);

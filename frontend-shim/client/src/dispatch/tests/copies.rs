@@ -227,7 +227,7 @@ impl Behind {
         it.send(std::iter::repeat_n(51, tries));
         it.now += 1000 * MS;
         assert_eq!((it.dispatcher.on_wake(it.now, &mut it.left), it.submitted()), (1, tries));
-        it.dispatcher.on_request((PROBE, &tiny(51).channel, Amount::one(1)), &[], it.now, &mut it.left);
+        it.dispatcher.on_request(PROBE, &tiny(51).channel, Amount::one(1), &[], it.now, &mut it.left);
         it.send(100..200);
         assert_eq!(it.submitted(), 0);
         it
@@ -235,7 +235,7 @@ impl Behind {
 
     fn send(&mut self, numbers: impl Iterator<Item = u64>) {
         for number in numbers {
-            self.dispatcher.on_client(tiny(number), (digest(number), Source(2)), self.now, &mut self.left);
+            self.dispatcher.on_client(tiny(number), digest(number), Source(2), self.now, &mut self.left);
         }
     }
 
@@ -243,7 +243,7 @@ impl Behind {
     fn execute(&mut self, requests: &[Digest], numbers: impl IntoIterator<Item = u64>) {
         let ordered: Vec<_> = numbers.into_iter().map(digest).collect();
         self.dispatcher.look_up(|_, it| *it == digest(51) || ordered.contains(it), &mut self.left);
-        self.dispatcher.on_decision((requests.iter().copied(), &ordered), None, self.now, &mut self.left);
+        self.dispatcher.on_decision(requests.iter().copied(), &ordered, None, self.now, &mut self.left);
     }
 
     /// How many envelopes were submitted since the last call.
@@ -268,8 +268,8 @@ fn a_probe_that_overtakes_the_leader_has_its_client_served_at_once_until_request
         assert_eq!(member.submitted(), 200);
 
         let digests: Vec<_> = (300..500).map(digest).collect();
-        let request = (FOREIGN, &tiny(0).channel, Amount { envelopes: 200, bytes: 200 });
-        member.dispatcher.on_request(request, &digests, member.now, &mut member.left);
+        let amount = Amount { envelopes: 200, bytes: 200 };
+        member.dispatcher.on_request(FOREIGN, &tiny(0).channel, amount, &digests, member.now, &mut member.left);
         assert!(member.dispatcher.sources.sends_to_all(Source(2)));
     }
 }

@@ -124,7 +124,7 @@ impl Frontend {
             let body: Vec<u8> = envelopes.iter().flat_map(|it| it.number.to_be_bytes()).collect();
             let sealed = Request { id, body: body.into() }.seal(GROUP, &Key);
             let waiters = envelopes.into_iter().map(|it| (ticket, it)).collect();
-            self.table.send_sealed((TestLink::frame(sealed.bytes()), &sealed), waiters, now, |_| None);
+            self.table.send_sealed(TestLink::frame(sealed.bytes()), &sealed, waiters, now, |_| None);
         }
         for envelope in self.lanes.turn_away() {
             self.settle(&envelope, Fate::TurnedAway);

@@ -6,7 +6,7 @@ use std::time::Duration;
 use channel_life::forks::Chain as _;
 use channel_life::life::Event;
 use channel_life::report::is_unserved;
-use channel_life::serving::{Claim, Judge, Relay};
+use channel_life::serving::{Claim, Relay, ServingMonitor};
 use fabric_proto::ChannelId;
 
 use crate::lives::chain::{Block, Era, Route};
@@ -30,7 +30,7 @@ impl World {
         let (next, process) = (self.ledger(place, id).next, self.process_mut(place)?);
         let follower = process.followers.get_mut(id)?;
         follower.next = next;
-        if process.judges.get(id).is_some_and(|judge| judge.wants_blocks(Duration::from_nanos(now.0))) {
+        if process.monitors.get(id).is_some_and(|monitor| monitor.wants_blocks(Duration::from_nanos(now.0))) {
             self.follow(place, id);
         } else {
             (follower.turn_at, follower.block_at) = (now, now);
@@ -50,7 +50,9 @@ impl World {
         let era = self.relayed_era(place, id, span)?;
         let (view, claims): (_, Vec<_>) =
             (era.group.view(), era.members().map(|it| (it, self.claim(place, it, &era))).collect());
-        let warns = |member| self.process(member).and_then(|it| it.judges.get(id)).is_some_and(Judge::warns_frontends);
+        let warns = |member| {
+            self.process(member).and_then(|it| it.monitors.get(id)).is_some_and(ServingMonitor::warns_frontends)
+        };
         let linked = view.replicas().zip(&claims).filter(|(_, (_, claim))| *claim != Claim::Away);
         let serves =
             linked.map(|(replica, (member, claim))| (replica, matches!(claim, Claim::Has(_)) && !warns(*member)));

@@ -103,7 +103,7 @@ impl World {
     fn check_stays_down(&mut self, place: Place, route: &Route) -> Done {
         let (id, sent) = (route.era.channel(), self.send_envelope(route, true));
         let has_begun_again = self.run_until(PROMISED, |world| {
-            world.standing((place, route.era.group.id())).votes
+            world.member_state((place, route.era.group.id())).votes
                 || world.verdict(place, id).is_some_and(Verdict::takes_envelopes)
                 || world.is_acknowledged(sent) == Some(true)
         });

@@ -60,8 +60,8 @@ impl World {
 
     /// As on a channel of type `BFT`, which has no election timeout.
     fn sends_readers_away(&self, place: Place, id: &ChannelId) -> bool {
-        let judge = self.process(place).and_then(|process| process.judges.get(id));
-        judge.is_some_and(|judge| judge.sends_readers_away(Duration::from_nanos(self.now.0), None))
+        let monitor = self.process(place).and_then(|process| process.monitors.get(id));
+        monitor.is_some_and(|monitor| monitor.sends_readers_away(Duration::from_nanos(self.now.0), None))
     }
 }
 

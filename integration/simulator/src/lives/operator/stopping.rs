@@ -50,7 +50,7 @@ impl World {
     }
 
     fn may_stop(&self, place: Place, ids: &[ChannelId]) -> bool {
-        let judge = |id| self.process(place)?.judges.get(id);
-        ids.iter().all(|id| judge(id).is_some_and(|judge| judge.need().is_none()))
+        let monitor = |id| self.process(place)?.monitors.get(id);
+        ids.iter().all(|id| monitor(id).is_some_and(|monitor| monitor.need().is_none()))
     }
 }

@@ -9,7 +9,7 @@ use channel_life::following::Turns;
 use channel_life::life::{Life, Why};
 use channel_life::notes::{Left, Mark, Notes};
 use channel_life::resubmission::Destinations;
-use channel_life::serving::Judge;
+use channel_life::serving::ServingMonitor;
 use fabric_proto::ChannelId;
 use frontend_client::late_start::LateStart;
 use mod_smart::{GroupId, Time};
@@ -60,7 +60,7 @@ pub(in crate::lives) struct Process {
     pub groups: BTreeMap<GroupId, Hosted>,
     /// The former groups that it may have to rejoin.
     pub remembered: BTreeMap<GroupId, Rc<Era>>,
-    pub judges: BTreeMap<ChannelId, Judge>,
+    pub monitors: BTreeMap<ChannelId, ServingMonitor>,
     pub signers: Arc<Signers>,
     pub is_gathering: bool,
     pub followers: BTreeMap<ChannelId, Follower>,

@@ -73,7 +73,7 @@ impl World {
                     return Err(format!("its disk is sound, and its journal is unusable: {unusable:?}"));
                 }
                 let say = |what: &str, _: &str| self.trace.say(self.now, || format!("{place}: {what}"));
-                let journal = past::begin_anew((&disk, GROUP, options), (&store, newest), &unusable, say);
+                let journal = past::begin_anew(&disk, GROUP, options, &store, newest, &unusable, say);
                 (journal.map_err(text)?, self.restore(place, newest, blocks)?)
             }
         };

@@ -144,8 +144,10 @@ fn a_second_consenter_joins_first_unless_any_orderer_could_read_and_sign_in_its_
     };
     let view = mod_smart::View::flat(mod_smart::GroupId([1; 32]), 2).unwrap();
     let reply = |holds_channel| MemberState { has_begun: false, votes: false, holds_channel, is_on_call: false };
-    let census = GroupReplies { view: &view, replies: &[true, false].map(|holds| Reply::MemberState(reply(holds))) };
-    let may_join_later = |edit: &dyn Fn(&mut ConfigTree)| census.lacks_only_a_join(&with(1, &|_| {}), &with(2, edit));
+    let group_replies =
+        GroupReplies { view: &view, replies: &[true, false].map(|holds| Reply::MemberState(reply(holds))) };
+    let may_join_later =
+        |edit: &dyn Fn(&mut ConfigTree)| group_replies.lacks_only_a_join(&with(1, &|_| {}), &with(2, edit));
     assert!(may_join_later(&|_| {}));
     let both = || out_of(2, &[(ORDERER_MSP_ID, Member); 2]);
     assert!(!may_join_later(&|tree| set_policy(group(tree, &["Orderer"]), "BlockValidation", both())));

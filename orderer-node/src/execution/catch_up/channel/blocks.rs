@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use block_store::fetch::{Ask, FetchedBlock, Told};
+use block_store::fetch::{FetchRequest, FetchResponse, FetchedBlock};
 use futures::FutureExt as _;
 use mod_smart::ReplicaId;
 use replica_host::work_pool::WorkPool;
@@ -81,7 +81,7 @@ impl ChannelCatchUp {
                 return Ok(());
             }
             let (count, since) = ((blocks.end - blocks.start) as u16, Instant::now());
-            self.ask(&Ask::Blocks { channel: self.channel.clone(), from: blocks.start, count }).await?;
+            self.ask(&FetchRequest::Blocks { channel: self.channel.clone(), from: blocks.start, count }).await?;
             // The time to connect counts towards the node's measured speed. Otherwise a faulty node could stall the
             // connection unnoticed.
             flow.on_asked(blocks, since, since.elapsed() + self.answer_timeout);
@@ -93,11 +93,11 @@ impl ChannelCatchUp {
         &mut self,
         section: &Section,
         flow: &mut FlowControl,
-        told: Result<Told, Failure>,
+        told: Result<FetchResponse, Failure>,
     ) -> Result<(), Failure> {
         match told {
-            Ok(Told::Block(given)) => self.on_block(section, flow, given),
-            Ok(Told::End(end)) => self.on_end(flow, end),
+            Ok(FetchResponse::Block(given)) => self.on_block(section, flow, given),
+            Ok(FetchResponse::End(end)) => self.on_end(flow, end),
             Ok(_) => Err(out_of_place()),
             Err(Failure::Silent) if flow.has_begun() => Err(Failure::Slow),
             Err(failure) => Err(failure),

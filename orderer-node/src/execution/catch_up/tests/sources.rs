@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use block_store::fetch::{Ask, FetchedBlock, Told};
+use block_store::fetch::{FetchRequest, FetchResponse, FetchedBlock};
 use block_store::ledger::Ledger;
 use bytes::Bytes;
 use fabric_proto::common::BlockData;
@@ -84,12 +84,12 @@ async fn answer_late(io: DuplexStream, ledger: &Ledger, most: &AtomicU64) -> Opt
     let (reading, writing) = tokio::io::split(io);
     let (mut reader, mut writer) = (FrameReader::new(reading, FRAME_BYTES_MAX), FrameWriter::new(writing));
     reader.read_frame().await.ok()??;
-    writer.write_frame(Told::Welcome.encode()).await.ok()?;
+    writer.write_frame(FetchResponse::Welcome.encode()).await.ok()?;
     writer.flush().await.ok()?;
     let (asks, mut asked) = tokio::sync::mpsc::unbounded_channel();
     let hearing = async {
         loop {
-            let ask = Ask::decode(reader.read_frame().await.ok()??).ok()?;
+            let ask = FetchRequest::decode(reader.read_frame().await.ok()??).ok()?;
             asks.send((tokio::time::Instant::now() + FAR, ask)).ok()?;
         }
     };
@@ -98,11 +98,13 @@ async fn answer_late(io: DuplexStream, ledger: &Ledger, most: &AtomicU64) -> Opt
             tokio::time::sleep_until(due).await;
             most.fetch_max(asked.len() as u64 + 1, Ordering::Relaxed);
             let answer = match ask {
-                Ask::Links { last, count, .. } => vec![Told::Links(ledger.links(last, count.into()).ok()?)],
-                Ask::Blocks { from, count, .. } => {
+                FetchRequest::Links { last, count, .. } => {
+                    vec![FetchResponse::Links(ledger.links(last, count.into()).ok()?)]
+                }
+                FetchRequest::Blocks { from, count, .. } => {
                     let until = (from + u64::from(count)).min(ledger.height());
                     let blocks = (from..until).map(|number| twisted(ledger, number, &Manners::Honest));
-                    blocks.chain([Told::End(until)]).collect()
+                    blocks.chain([FetchResponse::End(until)]).collect()
                 }
             };
             for told in answer {
@@ -122,32 +124,32 @@ async fn tell_lies(io: DuplexStream, ledger: &Ledger, manners: Manners) -> Optio
     let (reading, writing) = tokio::io::split(io);
     let (mut reader, mut writer) = (FrameReader::new(reading, FRAME_BYTES_MAX), FrameWriter::new(writing));
     reader.read_frame().await.ok()??;
-    let mut answer = vec![Told::Welcome.encode()];
+    let mut answer = vec![FetchResponse::Welcome.encode()];
     loop {
         for frame in answer {
             writer.write_frame(frame).await.ok()?;
         }
         writer.flush().await.ok()?;
-        let ask = Ask::decode(reader.read_frame().await.ok()??).ok()?;
+        let ask = FetchRequest::decode(reader.read_frame().await.ok()??).ok()?;
         answer = match (ask, &manners) {
             (_, Manners::Silent) => Vec::new(),
             (_, Manners::Garbage) => vec![encode_frame(250, &[b"garbage"])],
-            (Ask::Links { last, .. }, Manners::DripsLinks) => {
+            (FetchRequest::Links { last, .. }, Manners::DripsLinks) => {
                 tokio::time::sleep(DRIP).await;
-                vec![Told::Links(ledger.links(last, 1).ok()?).encode()]
+                vec![FetchResponse::Links(ledger.links(last, 1).ok()?).encode()]
             }
-            (Ask::Blocks { from, .. }, Manners::DripsVotes) => {
+            (FetchRequest::Blocks { from, .. }, Manners::DripsVotes) => {
                 tokio::time::sleep(DRIP).await;
-                vec![twisted(ledger, from, &manners).encode(), Told::End(from + 1).encode()]
+                vec![twisted(ledger, from, &manners).encode(), FetchResponse::End(from + 1).encode()]
             }
-            (Ask::Links { last, count, .. }, _) => {
+            (FetchRequest::Links { last, count, .. }, _) => {
                 let mut links = ledger.links(last, count.into()).ok()?;
                 if let (Manners::OtherChain, Some(link)) = (&manners, links.last_mut()) {
                     link.data_hash[0] ^= 1;
                 }
-                vec![Told::Links(links).encode()]
+                vec![FetchResponse::Links(links).encode()]
             }
-            (Ask::Blocks { from, count, .. }, _) => {
+            (FetchRequest::Blocks { from, count, .. }, _) => {
                 let until = (from + u64::from(count)).min(ledger.height());
                 let blocks = (from..until).map(|number| twisted(ledger, number, &manners).encode());
                 match manners {
@@ -164,14 +166,14 @@ async fn tell_lies(io: DuplexStream, ledger: &Ledger, manners: Manners) -> Optio
                         tokio::time::sleep(Duration::from_secs(100)).await;
                         return None;
                     }
-                    _ => blocks.chain([Told::End(until).encode()]).collect(),
+                    _ => blocks.chain([FetchResponse::End(until).encode()]).collect(),
                 }
             }
         };
     }
 }
 
-fn twisted(ledger: &Ledger, number: u64, manners: &Manners) -> Told {
+fn twisted(ledger: &Ledger, number: u64, manners: &Manners) -> FetchResponse {
     let stored = ledger.read(number).unwrap().unwrap();
     let metadata = fabric_proto::common::BlockMetadata::decode(stored.metadata()).unwrap();
     let mut given = FetchedBlock { number, signatures: metadata.metadata[0].clone(), body: stored.data() };
@@ -199,7 +201,7 @@ fn twisted(ledger: &Ledger, number: u64, manners: &Manners) -> Told {
         Manners::OutOfOrder => given.number += 1,
         _ => {}
     }
-    Told::Block(given)
+    FetchResponse::Block(given)
 }
 
 /// What was read from sources and is not in the ledger yet.

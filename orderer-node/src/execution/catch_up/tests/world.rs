@@ -255,7 +255,7 @@ impl World {
         let msp = LocalMsp::load(&self.folder.path().join("msp1"), &self.profile.consenters[0].msp_id).unwrap();
         let envelope = config_transaction::wrap(&change, msp.identity(), [7; 24], 1).unwrap();
         order(0, Command::Config { channel: channel.clone(), sequence: 0, envelope });
-        assert!(state.stretch(channel).expect("the channel has opened").is_moved);
+        assert!(state.ordered_range(channel).expect("the channel has opened").is_moved);
         config
     }
 

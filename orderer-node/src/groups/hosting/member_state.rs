@@ -18,7 +18,7 @@ impl Hosting {
     ///
     /// # Errors
     /// A folder cannot be read. That is no lost journal: the text names the cause and the remedy.
-    pub(crate) fn standing(&self, group: GroupId) -> anyhow::Result<MemberState> {
+    pub(crate) fn member_state(&self, group: GroupId) -> anyhow::Result<MemberState> {
         let status = self.find(group).map(|hosted| *hosted.group.replica.status.borrow());
         let has_begun = self.store.notes().has_begun(group) || status.is_some_and(|status| status.delivered.0 > 0);
         let votes = status.map_or_else(|| self.would_vote(group), |status| Ok(!status.is_silent)).map_err(|error| {
@@ -53,7 +53,7 @@ impl Hosting {
     /// Notes that a group has made its first decision.
     pub(crate) async fn note_begun(&self, group: GroupId) {
         let (store, groups) = (self.store.clone(), self.dir().to_owned());
-        let votes = self.standing(group).is_ok_and(|it| it.votes);
+        let votes = self.member_state(group).is_ok_and(|it| it.votes);
         let noting = spawn_blocking(move || {
             store.note([Note::Begun(group)])?;
             if votes { stored_settings::note_decided(&groups, group) } else { Ok(()) }
