@@ -1,4 +1,4 @@
-//! The commands that `orderer` sends to a running node or frontend, on its status socket.
+//! The commands of operators. [`Command`] lists those that `orderer` sends to a running process, on its status socket.
 
 pub mod hand_over;
 pub(crate) mod level;

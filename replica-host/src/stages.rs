@@ -46,7 +46,7 @@ pub enum Stage {
     Decode,
     /// The seals of requests.
     VerifySeal,
-    /// The signatures of replicas: votes, and what else they state.
+    /// The signatures of replicas on votes, STOPDATA messages and checkpoint votes.
     VerifyVote,
     /// The replica: Mod-SMaRt itself.
     Order,
@@ -54,7 +54,7 @@ pub enum Stage {
     Journal,
     /// The actions of the replica are performed: messages encoded and handed to the links, answers given.
     Perform,
-    /// Votes, and what else this replica states, are signed.
+    /// This replica signs its votes, STOPDATA messages and checkpoint votes.
     SignVote,
     /// Links between nodes: TLS, frames, their sockets.
     MeshSocket,

@@ -22,7 +22,7 @@ pub(crate) struct FabricLogs {
 impl FabricLogs {
     /// The channels for which this node has only a write-ahead log of Fabric's orderer, each with a message for the
     /// operator. The folders are checked at each call, so that a log can be moved away without a restart. Joined
-    /// channels cost no read, because a status must not wait for the disk of the journals.
+    /// channels are left out before any file is read, so that a status request does not wait for a slow disk.
     pub(crate) fn without_chain(&self) -> BTreeMap<ChannelId, String> {
         let mut logs = self.folders.clone();
         logs.retain(|id, _| !self.table.entries().contains_key(id));

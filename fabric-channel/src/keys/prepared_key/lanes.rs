@@ -102,7 +102,8 @@ impl Summands {
     #[target_feature(enable = "avx512f,avx512ifma")]
     fn sums(&self) -> Sums {
         let (x, y) = self.points(0);
-        // A lane without any entry gets a `zz` of zero, which makes the whole sum count as unknown.
+        // A SIMD lane with no point to add gets the denominator `zz` = 0. Additions preserve a zero denominator, so the
+        // whole sum counts as unknown.
         let one = Elements::zero().replaced(self.occupied(0), &Elements::one());
         let mut sums = Sums { x, y, zz: one, zzz: one };
         for round in 1..self.count.div_ceil(LANES) {

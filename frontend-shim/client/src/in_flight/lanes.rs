@@ -173,8 +173,8 @@ impl<E: Queued> Lanes<E> {
         excess
     }
 
-    /// Records that enough nodes hold a request. Those of its channels that are isolated stay so, since the nodes may
-    /// refuse only some of their envelopes.
+    /// Records that enough nodes have stored a request. A channel that was moved to a queue of its own stays there,
+    /// because the nodes may still refuse its other envelopes.
     pub fn on_held(&mut self, ticket: Ticket) {
         for channel in self.finish(ticket) {
             if let Some(lane) = self.apart.get_mut(&channel) {

@@ -46,8 +46,8 @@ pub(crate) struct BroadcastTimes {
 /// The counts of one channel at one moment.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct TrafficSnapshot {
-    /// The channel's name, or [`UNKNOWN`] for requests that name no channel of this process. That label is `UNKNOWN`,
-    /// in capitals, while a real channel is called "unknown".
+    /// The channel's name. Requests for channels that this process lacks are counted under "unknown", or under
+    /// "UNKNOWN" if a real channel has the name "unknown".
     pub channel: String,
     /// `broadcast_processed_count`, `broadcast_validate_duration` and `broadcast_enqueue_duration`, for each pair of
     /// message type and status that has occurred.

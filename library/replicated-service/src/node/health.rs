@@ -34,7 +34,8 @@ pub(super) enum ServiceHealth {
     KeepsUp = 0,
     Lags = 1,
     Fills = 2,
-    /// The member lacks the state with which its membership begins.
+    /// The member cannot start its replica until it has fetched, from other nodes, the state with which the newest set
+    /// of members began.
     Unfounded = 3,
     /// The member's service reports that it hangs. A lag alone shows no cause, since all members lag while the group
     /// does not order.

@@ -24,8 +24,9 @@ use crate::wire::{self, Frame};
 
 const NOTICES_MAX: usize = 1000;
 
-/// SQL that fails a statement that has written before any statement whose text shows a write. A proxy of release 0.2.0
-/// shows no hints, so the message includes the remedy.
+/// SQL that is appended to a query, and fails it if it has changed data before the transaction's first INSERT, UPDATE
+/// or DELETE. A proxy of release 0.2.0 commits only transactions with such a statement. It does not show PostgreSQL's
+/// HINT, so the message includes the remedy.
 const REFUSE_WRITES: &str = "; SELECT steeldb.refuse('this query writes, and a proxy of release 23865a62 commits that \
     only after an INSERT, UPDATE or DELETE of the same transaction; send one first, or upgrade the proxy', '') \
     FROM steeldb.finish() WHERE changes <> '0'";
