@@ -151,7 +151,7 @@ async fn finish_on_level_5(archive: &'static Archive) {
 async fn assert_status_stands(network: &Network, recording: &str) {
     let (released, mut gone) = (text(recording), Vec::new());
     // These keys are null until the leader changes. The tests of the operations endpoint cover them.
-    let is_due = |line: &&str| !line.contains(".regency_change.");
+    let is_due = |line: &&str| line.split('.').all(|key| key != "regency_change");
     let is_complete = async || {
         let mut command = Command::new(binary::orderer()?);
         command.args(["status", "--json", "--socket"]).arg(network.file("nodes/o2/status.sock"));
