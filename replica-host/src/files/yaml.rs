@@ -332,17 +332,15 @@ mod tests {
         assert_eq!(short(&read(text).unwrap()), "{a@1={k@2=1 l@3=2} b@4={k@2=1 l@3=2} c@5={l@7=3 k@2=1}}");
     }
 
+    /// Release 0.3.0 has read these, so an operator may first meet the message after an upgrade.
     #[test]
-    fn a_control_character_is_refused_with_its_line_as_in_fabric() {
-        let refusal = read("a: 1\n# the node\u{92}s port\n").unwrap_err();
-        assert_eq!(refusal.to_string(), "line 2: found unprintable character");
-    }
-
-    /// YAML forbids both, and a stricter parser would keep a node from starting after an upgrade.
-    #[test]
-    fn what_released_versions_have_read_is_still_read() {
-        for (text, tree) in [("a:\n  - 'b\n  c'\n", "{a@1=[b c]}"), ("a: [>b]\n", "{a@1=[>b]}")] {
-            assert_eq!(read(text).map(|it| short(&it)).as_deref(), Ok(tree), "{text:?}");
+    fn what_yaml_forbids_is_refused_with_its_line_and_cause() {
+        for (text, refusal) in [
+            ("a: 1\n# the node\u{92}s port\n", "line 2: found unprintable character"),
+            ("a:\n  - 'b\n  c'\n", "line 2: invalid indentation in quoted scalar"),
+            ("a: [>b]\n", "line 1: unexpected character: `>'"),
+        ] {
+            assert_eq!(read(text).unwrap_err().to_string(), refusal);
         }
     }
 
