@@ -18,5 +18,6 @@ pub mod value;
 pub mod yaml;
 
 pub use file::{
-    BYTES_MAX, Cause, FileError, check_readable, read, read_at_most, read_certificates, read_private_key, read_text,
+    BYTES_MAX, Cause, FileError, check_readable, is_pem_text, read, read_at_most, read_certificates, read_private_key,
+    read_text,
 };

@@ -175,7 +175,11 @@ impl Settings {
 
     /// The path that a key names. A relative path starts at the folder of the settings file.
     pub(super) fn file(&self, key: &str) -> Reading<Option<PathBuf>> {
-        Ok(self.text(key)?.map(|text| self.beside(text)))
+        let text = self.text(key)?;
+        if text.is_some_and(replica_host::files::is_pem_text) {
+            return Err(self.wrong(key, "is the content of a file: save it in a file, and give the path of that file"));
+        }
+        Ok(text.map(|text| self.beside(text)))
     }
 
     /// The paths that a key lists. Relative paths start at the folder of the settings file.

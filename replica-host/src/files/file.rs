@@ -47,11 +47,18 @@ pub enum Cause {
     Credential(#[from] CredentialError),
 }
 
+/// Whether a setting holds the text of a PEM file, plain or in Base64, where the path of that file belongs. Such a
+/// value may be a private key, and must not be shown.
+#[must_use]
+pub fn is_pem_text(path: &str) -> bool {
+    ["-----BEGIN", credentials::BEGIN_IN_BASE64].iter().any(|start| path.contains(start))
+}
+
 impl FileError {
     /// The error for the file at `path`. If `path` is itself the text of a PEM file, the error says so and omits that
     /// text.
     pub fn new(path: &Path, cause: impl Into<Cause>) -> Self {
-        if ["-----BEGIN", credentials::BEGIN_IN_BASE64].iter().any(|start| path.to_string_lossy().contains(start)) {
+        if is_pem_text(&path.to_string_lossy()) {
             return Self { path: "-----BEGIN ...".into(), cause: Cause::Content };
         }
         Self { path: path.to_owned(), cause: cause.into() }

@@ -152,5 +152,8 @@ fn a_key_in_the_place_of_its_path_is_not_shown() {
     for key in ["-----BEGIN PRIVATE KEY-----\nc2VjcmV0\n-----END PRIVATE KEY-----", "LS0tLS1CRUdJTiBQc2VjcmV0"] {
         let error = machine.load(&[("ORDERER_GENERAL_TLS_PRIVATEKEY", key)]).unwrap_err().to_string();
         assert!(error.contains("the content of a file") && !error.contains("c2VjcmV0"), "{error}");
+        // The command `config` opens no file, and would print the value as a path.
+        let error = parse_with(MINIMAL, &[("ORDERER_GENERAL_TLS_PRIVATEKEY", key)]).unwrap_err().to_string();
+        assert!(error.contains("the content of a file") && !error.contains("c2VjcmV0"), "{error}");
     }
 }
