@@ -63,7 +63,11 @@ impl StandaloneFrontend {
             json!({"Address": format!("127.0.0.1:{}", port + 1), "TLS": settings::tls_of(orderer)}),
         ];
         let mut file = settings::on_loopback(port, orderer);
-        file.set("BFT.Listeners", listeners)
+        // With `General.TLS`, the first listener would have TLS too.
+        file.set("General.TLS.Enabled", false)
+            .set("General.Cluster.ClientCertificate", orderer.join("tls/server.crt"))
+            .set("General.Cluster.ClientPrivateKey", orderer.join("tls/server.key"))
+            .set("BFT.Listeners", listeners)
             .set("BFT.Sockets.Broadcast", "frontend.sock")
             .set("BFT.Sockets.Status", "status.sock")
             .set("BFT.Channels", ["genesis.block"]);

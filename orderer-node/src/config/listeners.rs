@@ -7,14 +7,25 @@ use super::collect::Collection;
 use super::error::ConfigError;
 use super::keys::LISTENERS;
 use super::model::{ClientListener, ListenOn};
+use super::services::TlsFiles;
 use super::settings::Settings;
 
-pub(super) fn listeners(settings: &Settings) -> Result<Vec<ClientListener>, ConfigError> {
+/// An entry with an `Address` and without a section `TLS` takes `general_tls`, so that listing an address never opens
+/// it to clients that `General.TLS` keeps out.
+pub(super) fn listeners(
+    settings: &Settings,
+    general_tls: Option<&TlsFiles>,
+) -> Result<Vec<ClientListener>, ConfigError> {
     let no_list = || settings.wrong(LISTENERS, "is a list in the file, whose entries each have an Address or a Socket");
-    settings.sections(LISTENERS).ok_or_else(no_list)?.iter().map(|entry| listener(settings, entry)).collect()
+    settings
+        .sections(LISTENERS)
+        .ok_or_else(no_list)?
+        .iter()
+        .map(|entry| listener(settings, entry, general_tls))
+        .collect()
 }
 
-fn listener(file: &Settings, entry: &Node) -> Result<ClientListener, ConfigError> {
+fn listener(file: &Settings, entry: &Node, general_tls: Option<&TlsFiles>) -> Result<ClientListener, ConfigError> {
     let settings = Collection::of_listener(&file.path, entry.clone())?;
     let key = |name: &str| format!("{LISTENERS}.{name}");
     let mode = settings.parsed(&key("Mode"), |text| {
@@ -32,8 +43,10 @@ fn listener(file: &Settings, entry: &Node) -> Result<ClientListener, ConfigError
     // listener.
     let is_tls = |field: &Entry| field.key.eq_ignore_ascii_case("TLS");
     let has_tls = matches!(&entry.content, Content::Section(fields) if fields.iter().any(is_tls));
-    Ok(ClientListener {
-        on,
-        tls: has_tls.then(|| tls_files(&settings, LISTENERS, "the listener has TLS")).transpose()?,
-    })
+    let tls = match on {
+        _ if has_tls => Some(tls_files(&settings, LISTENERS, "the listener has TLS")?),
+        ListenOn::Tcp(_) => general_tls.cloned(),
+        ListenOn::Unix { .. } => None,
+    };
+    Ok(ClientListener { on, tls })
 }

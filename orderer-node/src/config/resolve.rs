@@ -43,13 +43,14 @@ pub(super) fn resolve(settings: &Settings, environment: &Environment, notices: &
     let durabilities = [("full", Durability::Full), ("none", Durability::None)];
     let verifications = [("full", Verification::Full), ("frontends", Verification::Frontends)];
     let connections_max = settings.number("BFT.ConnectionsMax")?.and_then(NonZeroU32::new);
+    let listeners = listeners(settings, general_tls.as_ref())?;
     Ok(Config {
         listen_address,
         tls: general_tls,
         cluster: listen,
         mesh_identity: server,
         mesh_client_identity: client,
-        listeners: listeners(settings)?,
+        listeners,
         token: bccsp::token(settings, notices)?,
         msp: msp(settings)?,
         data_dir,
@@ -176,6 +177,11 @@ fn admin(settings: &Settings, notices: &mut Vec<Notice>) -> Resolving<Option<Htt
              ClientRootCAs. With Admin.TLS.Enabled false, whoever reaches the port can fetch blocks and remove channels",
         ));
         return Ok(None);
+    }
+    if !lacks_keys && !settings.is_set("Admin.TLS.Enabled") {
+        let why = "is missing, although Admin.TLS has a certificate: set it to true, or to false for a port that is \
+                   open to all";
+        return Err(settings.wrong("Admin.TLS.Enabled", why));
     }
     let admin = http_listener(settings, "Admin")?;
     match &admin {

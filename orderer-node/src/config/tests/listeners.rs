@@ -23,14 +23,30 @@ fn without_a_list_a_frontend_listens_where_a_node_would() {
 }
 
 #[test]
+fn a_listed_address_is_plain_only_if_general_tls_is_off() {
+    let text = format!("{MINIMAL}BFT:\n  Listeners: [{{Address: 'a:1'}}, {{Socket: s}}]");
+    let have_tls = |enabled| {
+        let variables = [
+            ("ORDERER_GENERAL_TLS_ENABLED", enabled),
+            ("ORDERER_GENERAL_CLUSTER_CLIENTCERTIFICATE", "a.crt"),
+            ("ORDERER_GENERAL_CLUSTER_CLIENTPRIVATEKEY", "a.key"),
+        ];
+        let listeners = parse_with(&text, &variables).unwrap().config.frontend_listeners();
+        listeners.iter().map(|listener| listener.tls.is_some()).collect::<Vec<_>>()
+    };
+    assert_eq!(have_tls("true"), [true, false]);
+    assert_eq!(have_tls("false"), [false, false]);
+}
+
+#[test]
 fn a_list_replaces_the_general_listener() {
     let section = "  Listeners:
     - Address: 0.0.0.0:7060
     - socket: f.sock
       Mode: 0660
       TLS: {Certificate: a.crt, PrivateKey: a.key, ClientAuthRequired: true, ClientRootCAs: [ca.crt]}";
-    let [plain, socket] = &listeners_of(section).unwrap()[..] else { panic!() };
-    assert_eq!((&plain.on, &plain.tls), (&tcp("0.0.0.0:7060"), &None));
+    let [address, socket] = &listeners_of(section).unwrap()[..] else { panic!() };
+    assert_eq!((&address.on, &address.tls), (&tcp("0.0.0.0:7060"), &config(MINIMAL).tls));
     assert_eq!(socket.on, unix("/etc/fabric/f.sock", Some(0o660)));
     let tls = socket.tls.as_ref().unwrap();
     assert_eq!((&tls.server, tls.client_auth_required), (&pair("/etc/fabric/a.crt", "/etc/fabric/a.key"), true));

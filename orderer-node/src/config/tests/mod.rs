@@ -76,6 +76,13 @@ fn the_sample_serves_osnadmin_without_tls_only_if_the_operator_turns_tls_off() {
 }
 
 #[test]
+fn an_admin_port_with_a_certificate_is_not_opened_for_want_of_the_switch() {
+    let keys = [("ORDERER_ADMIN_TLS_CERTIFICATE", "a.crt"), ("ORDERER_ADMIN_TLS_PRIVATEKEY", "a.key")];
+    let error = parse_with(MINIMAL, &keys).unwrap_err().to_string();
+    assert!(error.contains("Admin.TLS.Enabled is missing"), "{error}");
+}
+
+#[test]
 fn every_key_that_is_read_stands_in_the_sample() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../configs/orderer.yaml");
     let sample = yaml::read(&std::fs::read_to_string(path).unwrap()).unwrap();
