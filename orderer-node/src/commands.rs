@@ -43,7 +43,7 @@ pub enum Command {
     Settings(Box<settings::SettingsArgs>),
     /// Show the level of each group, or consent to a higher one.
     Level {
-        /// Consent to this level and those below, in all groups. That cannot be undone, and ends the rollback to earlier releases.
+        /// Consent to this level and those below, in all groups. That cannot be undone, and a release that lacks the level cannot run the group afterwards.
         #[arg(long, value_name = "LEVEL")]
         consent: Option<u16>,
         /// Where the node listens.
