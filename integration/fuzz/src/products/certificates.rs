@@ -45,7 +45,7 @@ pub fn creators() -> Vec<Seed> {
 
 /// The root certificate, with so many bytes in an extension that nobody reads.
 pub fn authority(padding: usize) -> Vec<u8> {
-    authority_with(extension(99, &vec![0; padding]))
+    authority_with(extension(99, &der::write(OCTET_STRING, &vec![0; padding])))
 }
 
 /// The root certificate, with so many empty DNS names.

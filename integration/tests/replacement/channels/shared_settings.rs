@@ -148,7 +148,7 @@ async fn file_follows(orderers: &mut Orderers, first_group: &str) {
     orderers.set(3..=3, WINDOW, "4");
     orderers.launch(3, Command::new(programs().unwrap().join("orderer")));
     assert!(!orderers.wait_for_end(3).await.success());
-    assert!(orderers.said(3).contains("leaders = []; window = 2; tentative = false"), "{}", orderers.said(3));
+    assert!(orderers.said(3).contains("Leaders: []; Window: 2; Tentative: false"), "{}", orderers.said(3));
     orderers.set(3..=3, WINDOW, "2");
     orderers.start_again(3).await;
     assert_eq!(delete(orderers.admin(3), BYSTANDER).await.status, 204);

@@ -118,8 +118,10 @@ async fn on_etcdraft_a_second_tls_key_is_changed_only_when_the_first_node_runs_w
     // A node that has just started has not been told of that key, and no link of node 4 is accepted that could tell it.
     orderers.crash(1).await;
     orderers.wait_until_ready(1).await;
-    let why = refusal(&orderers, &model, |tree| replace(tree, 3, &client_keys[1])).await;
-    assert!(why.contains(&format!("{} (its node has", orderers.address(4))), "{why}");
+    let second = model.update(&model.config, |tree| replace(tree, 3, &client_keys[1])).unwrap().envelope;
+    let (status, why) = send(&orderers, &second).await;
+    assert_eq!(status, Status::ServiceUnavailable, "{why}");
+    assert!(why.contains(&format!("{} (its node has no link", orderers.address(4))), "{why}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
