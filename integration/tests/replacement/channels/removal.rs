@@ -64,7 +64,7 @@ async fn a_removal_that_the_other_of_two_consenters_has_not_released_is_refused_
     assert!(orderers.data(2).join(format!("set-aside/{CHANNEL}.0")).exists());
 }
 
-/// Both consenters crash when node 2 has been removed. Only that one is back, and cannot tell how far node 1 had come.
+/// Both consenters go down when node 2 has been removed. Only node 2 is back, and cannot tell how far node 1 had come.
 async fn leaver_without_the_other() -> Orderers {
     let mut orderers = Orderers::prepare_with_spare_keys(1).await;
     orderers.keep_quiet_between_steps();
@@ -75,8 +75,11 @@ async fn leaver_without_the_other() -> Orderers {
     wait_until("the group is at level 5", has_risen).await.unwrap();
     orderers.change(1, &["consenter", "remove", "--id", "2"]).await;
     orderers.wait_for_relation(2, "follower", "active").await;
+    orderers.wait_for_log(2, "the channel moves to other ordering nodes").await;
     orderers.kill(1);
-    orderers.crash(2).await;
+    // A decision reaches the journal only after its execution, so a kill could leave node 2 without it.
+    orderers.stop(2, nix::sys::signal::Signal::SIGTERM).await;
+    orderers.start_again(2).await;
     let cause = format!("Keep this node running until the channel is served at {}", orderers.address(1));
     assert_eq!(orderers.wait_for_page(2, "/ok-to-stop", &cause).await, 503);
     orderers
