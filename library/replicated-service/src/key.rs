@@ -25,7 +25,7 @@ use crate::error::Error;
 /// ```
 /// # let folder = tempfile::tempdir()?;
 /// # let path = folder.path().join("member.key");
-/// use crate::SecretKey;
+/// use replicated_service::SecretKey;
 /// let key = SecretKey::generate()?;
 /// key.save(&path)?;
 /// assert_eq!(SecretKey::load(&path)?.public(), key.public());

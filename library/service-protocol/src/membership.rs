@@ -40,7 +40,7 @@ pub struct Member {
 /// let first = first.build()?;
 /// let second = first.next().without_member(4).member(5, "node5.example.com:7100", key(5)).build()?;
 /// assert_eq!((second.number(), second.view().f()), (1, 1));
-/// # Ok::<(), crate::membership::BadMembership>(())
+/// # Ok::<(), service_protocol::membership::BadMembership>(())
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "MembershipBuilder", into = "MembershipBuilder")]

@@ -33,8 +33,8 @@ use crate::service::{BadState, State};
 ///
 /// ```
 /// # use bytes::Bytes;
-/// # use crate::paged_map::PagedMap;
-/// # use crate::service::{At, BadState, Service, State};
+/// # use service_protocol::paged_map::PagedMap;
+/// # use service_protocol::service::{At, BadState, Service, State};
 /// /// Gives each name to the first caller that asks for it.
 /// #[derive(Default)]
 /// struct Names(PagedMap);
@@ -105,7 +105,7 @@ impl PagedMap {
     /// memory.
     ///
     /// ```
-    /// # use crate::paged_map::PagedMap;
+    /// # use service_protocol::paged_map::PagedMap;
     /// let mut map = PagedMap::new();
     /// assert_eq!(map.insert("colour", "red"), None);
     /// assert_eq!(map.insert("colour", "blue").unwrap(), "red");
@@ -132,7 +132,7 @@ impl PagedMap {
     /// The keys with their values in ascending order, from the first key that is not below `start`.
     ///
     /// ```
-    /// # use crate::paged_map::PagedMap;
+    /// # use service_protocol::paged_map::PagedMap;
     /// let mut map = PagedMap::new();
     /// for key in ["user/bob", "group/staff", "user/ann", "zone/1"] {
     ///     map.insert(key, "");

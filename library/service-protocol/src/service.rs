@@ -173,7 +173,7 @@ impl At<'_> {
 /// again.
 ///
 /// ```
-/// # use crate::service::State;
+/// # use service_protocol::service::State;
 /// let whole = State::from(b"small".to_vec());
 /// let paged = State::from_pages(vec!["sm".into(), "all".into()]);
 /// assert_eq!(whole.to_bytes(), paged.to_bytes());
