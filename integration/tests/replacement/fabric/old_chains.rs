@@ -39,9 +39,9 @@ fn a_recovery_takes_block_0_from_no_single_source(orderers: &Orderers, genesis: 
     let dir = orderers.data(4).join("ledger").join(CHANNEL);
     fs::remove_file(orderers.data(4).join("exported")).unwrap();
     Ledger::open(&dir).unwrap().prune(3, b"{}").unwrap();
-    // The segment of the first block may still have a copy.
+    // The segment of the first block may still have a copy. Its certificates are packed there, so look for its header.
     for file in fs::read_dir(&dir).unwrap().map(|file| file.unwrap().path()).filter(|file| file.is_file()) {
-        let (mut bytes, entry) = (fs::read(&file).unwrap(), &genesis.entries()[0]);
+        let (mut bytes, entry) = (fs::read(&file).unwrap(), &genesis.entries()[0][..64]);
         if let Some(at) = bytes.windows(entry.len()).position(|bytes| bytes == entry) {
             bytes[at + entry.len() / 2..][..8].iter_mut().for_each(|byte| *byte = !*byte);
             fs::write(file, bytes).unwrap();

@@ -67,7 +67,8 @@ async fn damage_costs_the_blocks_that_it_hits_and_they_are_fetched_while_the_nod
     [1, 2, 4].into_iter().for_each(|id| orderers.kill(id));
     frontend.restart().unwrap();
     wait_until("it answers", async || Ok(frontend.height().await > height)).await.unwrap();
-    let file = frontend.file(&format!("data/channels/{CHANNEL}/blocks-000000.seg"));
+    // The first file of a frontend holds only the block from its settings.
+    let file = frontend.file(&format!("data/channels/{CHANNEL}/blocks-000001.seg"));
     let complains = async |frontend: &StandaloneFrontend| frontend.status().await.map(|it| it.complaints.join(""));
     zero_in(&file, &sent[2]);
     wait_until("it complains", async || Ok(complains(&frontend).await?.contains("block 3 cannot"))).await.unwrap();
@@ -450,11 +451,11 @@ fn overwrite(file: &Path, bytes: &[u8], new: impl Fn(u8) -> Vec<u8>) {
     fs::File::options().write(true).open(file).unwrap().write_all_at(&new(content[at]), at as u64).unwrap();
 }
 
-/// A place within these bytes: their middle, or their end if their certificates are packed.
+/// A place within these bytes: their middle, or their end or beginning if their certificates are packed.
 fn find(content: &[u8], bytes: &[u8]) -> usize {
     let start_of = |part: &[u8]| content.windows(part.len()).position(|window| window == part);
     let middle = start_of(bytes).map(|start| start + bytes.len() / 2);
-    middle.or_else(|| start_of(&bytes[bytes.len() - 64..])).expect("they are stored")
+    middle.or_else(|| start_of(&bytes[bytes.len() - 64..])).or_else(|| start_of(&bytes[..64])).expect("they are stored")
 }
 
 const SECOND: &str = "second";

@@ -80,7 +80,7 @@ async fn a_fetch_from_a_ledger_that_hangs_is_answered_with_the_file() {
     };
     let path = format!("/participation/v1/channels/{CHANNEL}/blocks/1");
     let fetched = try_get(orderers.admin(1), &path).await.expect("the connection was closed without an answer");
-    assert_eq!(fetched.status, 500);
+    assert_eq!(fetched.status, 503);
     assert!(fetched.text().contains(&format!("ledger/{CHANNEL}/")), "{}", fetched.text());
     drop(tracer);
     assert_eq!(get(orderers.admin(1), &path).await.status, 200);
